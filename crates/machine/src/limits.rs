@@ -22,8 +22,8 @@ pub const CALLER_BYTES_MAX: usize = 8 << 10;
 pub const SECURITY_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a cluster's access control configuration.
 pub const ACCESS_BYTES_MAX: usize = 1 << 20;
-/// The period of log time within which the owners of a majority of the voters must report that the administrators'
-/// credentials are lost.
+/// The period of log time within which a majority of the voters must each receive a report from their owner that the
+/// administrators' credentials are lost. An owner is a local user who can read the voter's data directory.
 pub const CLAIM_MS_MAX: u64 = 60 * 60 * 1000;
 /// The maximum size of a module.
 pub const MODULE_BYTES_MAX: usize = 8 << 20;
@@ -51,7 +51,8 @@ pub const REHEARSED_IN_WINDOW_MAX: u64 = 10_000;
 /// The maximum number of rehearsal windows that are waiting for a node's report. Beyond that, the oldest window is
 /// discarded.
 pub const REHEARSAL_WINDOWS_MAX: usize = 8;
-/// The log time after which a node that has not reported the result of its row verification is skipped.
+/// The log time after which a node that has not reported the result of its row verification is replaced by another
+/// node.
 pub const VERIFICATION_MS_MAX: u64 = 60 * 60 * 1000;
 /// The log time for which a rehearsal window waits for its nodes' reports.
 pub const REHEARSAL_SILENCE_MS: u64 = 30 * 1000;
@@ -164,7 +165,8 @@ pub const GROUP_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of finished changes that the catalog retains.
 pub const CHANGES_RETAINED_MAX: usize = 1000;
-/// Most recent versions of an application that stay in the catalog even if nothing needs them. Older ones are archived.
+/// The number of an application's most recent versions that stay in the catalog even if they are unused. Older unused
+/// versions are archived.
 pub const RECENT_VERSIONS_RETAINED: usize = 10;
 /// The fuel limit of one call to `apply`, `query` or `migrate`. The meter charges one unit per instruction.
 pub const FUEL_MAX: u64 = 200_000_000;

@@ -169,7 +169,8 @@ impl Machine {
             ));
         }
         if end <= module.local_bytes {
-            // A repeated upload means that a plan will follow, so refresh the time to delay garbage collection.
+            // A repeated upload means that a plan will follow, so update the module's upload time to delay its garbage
+            // collection.
             let again = Module { since: time, ..module };
             self.catalog_mut().modules.insert(chunk.module, again);
             return Ok(Decision::Done { index });
@@ -231,7 +232,8 @@ fn with_all_members(level: Level) -> RaiseWithout {
     RaiseWithout { level, without }
 }
 
-/// Handles an entry that another code path should have applied.
+/// Handles an entry that another apply function is responsible for. An access change without a requester is refused,
+/// and any other entry halts the node.
 #[cold]
 fn misrouted(body: &Body) -> Result<Decision, Stop> {
     match body {

@@ -1,7 +1,7 @@
 //! Timers that a version of the built-in `documents` application sets when it becomes active.
 //!
-//! A change of a collection's rules can require an update of its existing documents. The update is started by the entry that
-//! switches the version, so it cannot be lost if the node that requested the change fails.
+//! A change of a collection's rules can require an update of its existing documents. The update is started by the entry
+//! that switches the version, so it cannot be lost if the node that requested the change fails.
 
 use super::{CommandContext, Tables, WriteOrigin};
 use crate::state::machine::{Machine, Stop, World};
@@ -12,7 +12,7 @@ use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, TIMERS, chang
 const APPLICATION: &str = "documents";
 
 impl Machine {
-    /// Performs a step of a change. If the step switches the version of `documents`, sets that version's timers.
+    /// Performs a step of a change. If the step activates a new version of `documents`, sets that version's timers.
     pub(crate) fn apply_step(
         &mut self,
         index: Index,
@@ -26,14 +26,16 @@ impl Machine {
             upgrade.application == APPLICATION && change.switch_index == Some(index)
         });
         if has_switched && self.catalog.has(Feature::DocumentsUpgrade) {
-            // A configured timer may carry a confirmed shortening, so it replaces the one that a hold sets.
+            // The order matters. A timer in the configuration may request a confirmed shortening of expiry times, so it
+            // must replace the recomputation timer that `follow_expiry_rules` sets.
             self.follow_expiry_rules(index, world)?;
             self.set_configured_timers(index, world)?;
         }
         Ok(decision)
     }
 
-    /// Applies the member [`TIMERS`] of the active configuration, which maps a key to a timer, or to `null` to cancel one.
+    /// Sets or cancels the timers in the JSON member [`TIMERS`] of the active configuration. That member maps each key
+    /// to a timer, or to `null` to cancel the timer.
     fn set_configured_timers(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
         let catalog = self.catalog.clone();
         let Some(tables) = Tables::of(&catalog, APPLICATION) else {
@@ -52,7 +54,8 @@ impl Machine {
                 timer => context.put(TIMERS, &key, timer),
             };
             match set {
-                // Only a manually edited manifest can contain an invalid timer, and the switch has already happened.
+                // Ignore an invalid timer. Only a manually edited manifest can contain one, and the new version is
+                // already active.
                 Ok(()) | Err(Misuse::Failed(_)) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
             }

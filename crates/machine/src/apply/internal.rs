@@ -32,7 +32,8 @@ pub(crate) fn was_internal(catalog: &Catalog, request: &RequestView<'_>) -> bool
     previous.is_some_and(|tables| tables.require_public(request.command).is_err())
 }
 
-/// Returns a message and not a [`Cause`](crate::Cause), because a takeover can transfer the reply to an older cluster.
+/// Returns the failure for a client that sends an internal command. The failure is a message and not a
+/// [`Cause`](crate::Cause), because a takeover can transfer the reply to a cluster that runs an older release.
 #[cold]
 fn internal_command(application: &str, command: &str) -> Failure {
     let message = format!(

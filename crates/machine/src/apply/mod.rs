@@ -106,8 +106,8 @@ impl Machine {
         }
     }
 
-    /// Checks that this node has everything that a control entry needs. This runs before any state changes, so the node
-    /// can park.
+    /// Checks that this node has everything that a control entry needs. This runs before any state is modified, so that
+    /// the node can park if something is missing.
     fn require(&self, index: Index, body: &Body, world: &mut World<'_>) -> Result<(), Stop> {
         if let Body::ConvertRows(ConvertRows { application, .. })
         | Body::FillIndex(FillIndex { application, .. })

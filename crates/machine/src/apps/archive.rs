@@ -1,7 +1,8 @@
-//! Moves old versions from the catalog to a table, so that the cost of copying, saving and listing the catalog does not grow with
-//! the number of past changes.
+//! Moves old versions from the catalog to a table, so that the cost of copying, saving and listing the catalog does not
+//! grow with the number of past changes.
 //!
-//! An archived version remains readable. The catalog keeps the facts about it that apply needs: its shapes and its streams.
+//! An archived version remains readable. The catalog keeps the facts about it that apply needs: its shapes and its
+//! streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +51,8 @@ impl Codec for ArchivedVersion {
     fn encode(&self, out: &mut Vec<u8>) {
         self.version.encode(out);
         self.switches.encode(out);
-        // The encoding of a plan's safeguards is the only one that holds a whole contract.
+        // Encode the contract as part of a `Safeguards` value, because no other encoding includes all parts of a
+        // contract.
         let safeguards = Safeguards {
             contract: self.contract.clone().map(Box::new),
             ..Safeguards::default()
@@ -68,7 +70,8 @@ impl Codec for ArchivedVersion {
 }
 
 impl ArchivedVersion {
-    /// Returns the read whose document is the encoded version, if that version is archived.
+    /// Returns a read request for an archived version. If the version is archived, the read returns it as an encoded
+    /// document.
     #[must_use]
     pub fn read(application: &str, version: Version) -> Read {
         Read::Get {
@@ -102,7 +105,7 @@ fn row_key(application: &str, version: &[u8]) -> Vec<u8> {
     [application.as_bytes(), b"/", version].concat()
 }
 
-/// Returns whether an entry can make versions ready for the archive.
+/// Returns whether an entry can make versions eligible for archiving.
 pub(crate) fn follows(body: &Body) -> bool {
     matches!(
         body,
@@ -147,7 +150,8 @@ impl Catalog {
         found
     }
 
-    /// Returns whether `name` still runs the built-in documents module of 0.2.0. Its upgrade reads all former expiry rules.
+    /// Returns whether `name` still runs the built-in documents module of release 0.2.0. The upgrade from that module
+    /// reads the expiry rules of all earlier versions.
     fn awaits_documents_upgrade(&self, name: &str) -> bool {
         let is_old = |version: &ApplicationVersion| version.manifest.command("recompute_expiry").is_none();
         self.is_builtin_documents(name) && self.active_version(name).is_some_and(is_old)
@@ -177,7 +181,7 @@ impl Catalog {
         })
     }
 
-    /// Removes the shapes of tables that were purged or renamed from the summary.
+    /// Removes the shapes of purged or renamed tables from the archive summary.
     fn forget_unused_shapes(&mut self, name: &str) {
         let active = self.applications.get(name).into_iter().flat_map(|it| it.tables.keys());
         let tables = active

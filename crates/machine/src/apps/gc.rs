@@ -81,8 +81,8 @@ impl Catalog {
             })
     }
 
-    /// Returns the application's callable versions: the active one, both ends of a running change, and the versions
-    /// that convert rows for these.
+    /// Returns the application's callable versions: the active one, the old and new versions of a running change, and
+    /// the versions that convert rows for any of them.
     pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {
         let Some(application) = self.applications.get(name) else {
             return BTreeSet::new();
@@ -207,7 +207,7 @@ impl Catalog {
 }
 
 impl Module {
-    /// Returns whether the last upload is so old that no plan is expected to follow.
+    /// Returns whether the module was last uploaded so long ago that no plan is expected to use it.
     fn is_idle(&self, time: TimeMs) -> bool {
         time.0.saturating_sub(self.since.0) >= limits::MODULE_IDLE_MS
     }

@@ -10,7 +10,7 @@ use crate::{
     Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade, limits,
 };
 
-/// The newest meter that every level 1 binary supports.
+/// The newest version of the fuel metering rules that every level 1 binary supports.
 const METER_MAX: MeterNumber = MeterNumber(1);
 
 /// One precondition of an upgrade.

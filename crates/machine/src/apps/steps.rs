@@ -247,8 +247,8 @@ pub(crate) fn revert_on_trigger(
     trigger: Trigger,
     cause: Option<RevertCause>,
 ) {
-    // A version that is activated at an entry runs from the next one. If the old version runs this whole entry, it was
-    // therefore activated at the previous entry.
+    // A version that is activated at an entry runs from the next entry. If the old version runs this whole entry,
+    // record its activation at the previous entry.
     let took_over = match at.position {
         0 => Index(at.index.0.saturating_sub(1)),
         _ => at.index,

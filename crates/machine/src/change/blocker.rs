@@ -103,7 +103,7 @@ pub enum BlockerKind {
         /// The node's reason, or an empty string if it has not reported.
         reason: String,
     },
-    /// A member holds the level.
+    /// A member prevents the level from being raised, because it holds the cluster at the current level.
     Release { node: NamedNode },
     /// A member needs a newer binary.
     Binary {

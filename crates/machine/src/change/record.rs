@@ -57,7 +57,7 @@ impl Subject {
     }
 }
 
-/// Formats the subject as a noun phrase, which messages follow with the change's status.
+/// Formats the subject as a noun phrase. Messages append the change's status to it.
 impl fmt::Display for Subject {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,7 +1,9 @@
-//! The times at which the records of a plain partition were appended, so that retention does not delete a backfill at once.
+//! The times at which the records of a plain topic's partition were appended. They prevent retention from immediately
+//! deleting records that were appended with old timestamps.
 //!
-//! Segments store only the producers' timestamps. The state keeps an upper bound on the append time for each range of offsets,
-//! and merges ranges as they age. A partition therefore has a few hundred ranges at most, whatever its age and traffic.
+//! Segments store only the producers' timestamps. The state keeps an upper bound on the append time for each range of
+//! offsets, and merges ranges as they age. A partition therefore has a few hundred ranges at most, whatever its age and
+//! traffic.
 
 use std::sync::Arc;
 
@@ -9,16 +11,17 @@ use super::rows::Kind;
 use super::{ApplyContext, Config, Topic};
 use crate::{Feature, Offset, StateError, TimeMs, record};
 
-/// A bound exceeds the true append time by at most one part in this many of the record's age, or by one initial window.
+/// The precision of the upper bounds. A bound exceeds the true append time by at most the record's age divided by this
+/// value, or by the length of a new window.
 const PRECISION: u64 = 16;
-/// The length of a new window. Each one costs a write of the partition's row.
+/// The minimum length of a new window, in milliseconds. Each new window requires a write of the partition's row.
 const WINDOW_MS_MIN: u64 = 1000;
 const WINDOW_MS_MAX: u64 = 5000;
 
 /// Upper bounds on the append times of one partition's records. Records appended below level 3 have none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AppendTimes {
-    /// Invariant: both fields increase from each window to the next.
+    /// Invariant: `start` and `until` both increase from each window to the next.
     windows: Vec<Window>,
 }
 record!(AppendTimes { windows });
@@ -40,7 +43,8 @@ impl AppendTimes {
         self.windows.get(older).map(|window| window.start)
     }
 
-    /// Returns the bounds with a new window for the records from `base` on. Windows before `partition_start` are dropped.
+    /// Returns the bounds with a new window for the records from `base` on. Windows before `partition_start` are
+    /// dropped.
     fn with_window(&self, base: Offset, now: TimeMs, length_ms: u64, partition_start: Offset) -> AppendTimes {
         let trimmed = self.windows.partition_point(|window| window.start <= partition_start);
         let mut windows: Vec<Window> = Vec::with_capacity(self.windows.len() + 1);

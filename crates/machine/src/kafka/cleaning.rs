@@ -52,7 +52,7 @@ variants!(Expiry {
 impl Expiry {
     /// The delay until the next check of an item that is still in use.
     pub const RECHECK_MS: u64 = 10 * 60 * 1000;
-    /// The limit on the items that one entry checks. It is low because each item may need its own scan.
+    /// The limit on the items that one entry checks for expiry. It is low because each item may need its own scan.
     const STEP: Page = Page {
         rows: 100,
         ..Page::STEP

@@ -1,5 +1,5 @@
-//! Records that are run as commands. Each appends one reply to `APP.commands.out`, at the offset that is returned to
-//! the producer.
+//! Kafka records that are run as commands. Each command appends one reply to `APP.commands.out`, at the offset that is
+//! returned to the producer.
 
 use std::sync::Arc;
 

@@ -50,7 +50,8 @@ impl ApplyContext<'_, '_> {
             .0
             .wrapping_mul(limits::ENTRY_COMMANDS_MAX as u64)
             .wrapping_add(position as u64);
-        // The seed separates this history's producers from those of other clusters and of lost entries.
+        // The seed makes these producer ids differ from those of other clusters, and from those that were issued by
+        // entries lost in a recovery.
         let id = (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64);
         self.record_use(id, caller, true)?;
         self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;

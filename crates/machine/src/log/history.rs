@@ -1,8 +1,8 @@
-//! Histories, and the identifiers that are derived from them.
+//! Histories, and the identifiers that are derived from them. A history is one continuous log: see [`HistoryId`].
 //!
-//! A recovery or a restore continues from a prefix of the log, so later indexes are used a second time for different entries. An
-//! identifier that a client holds must therefore depend on the history as well as on the index. Every derivation in this module is
-//! part of apply and is frozen with its level.
+//! A recovery or a restore continues from a prefix of the log, so later indexes are used a second time for different
+//! entries. An identifier that a client holds must therefore depend on the history as well as on the index. Every
+//! derivation in this module is part of apply and is frozen with its level.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -12,8 +12,8 @@ use crate::{Catalog, ClusterId, Feature, Index, SessionId};
 const INDEX_BITS: u32 = 40;
 /// At level 2, the bits above the index hold the cluster id modulo this number.
 const CLUSTER_PREFIXES: u64 = 1 << 12;
-/// Session ids are below this value up to level 2. From level 3 on they are at least this value and less than twice it, so the two
-/// ranges are disjoint and a JSON client that stores numbers as doubles holds every id exactly.
+/// Session ids are below this value up to level 2. From level 3 on they are at least this value and less than twice it,
+/// so the two ranges are disjoint and a JSON client that stores numbers as doubles holds every id exactly.
 const SESSION_RANGE: u64 = CLUSTER_PREFIXES << INDEX_BITS;
 
 /// The identity of one continuous log. Founding, recovering and restoring a cluster each start a new history.
@@ -27,7 +27,7 @@ impl Catalog {
         if !self.has(Feature::UniqueIds) {
             return None;
         }
-        // A restore draws a new cluster id and clears the list of recoveries.
+        // A restore generates a new cluster id and clears the list of recoveries.
         let ClusterId(cluster) = self.cluster.id;
         let Some(recovery) = self.cluster.members.recoveries.last() else {
             return Some(HistoryId(cluster));
@@ -39,7 +39,8 @@ impl Catalog {
         Some(HistoryId(xxh3_64_with_seed(recovery.request.reason.as_bytes(), seed)))
     }
 
-    /// Returns the value that is mixed into Kafka producer ids and into the random numbers of applications, such as ETags.
+    /// Returns the value that is mixed into Kafka producer ids and into the random numbers of applications, such as
+    /// ETags.
     pub(crate) fn id_seed(&self) -> u64 {
         match self.history() {
             Some(HistoryId(history)) => history,
@@ -50,8 +51,8 @@ impl Catalog {
 
     /// Returns the id of the session that the entry at `index` opens.
     ///
-    /// Each history counts from a random point in a range of 2^52 ids, so ids never repeat within a history, and two given sessions of
-    /// different histories have the same id with probability 2^-52.
+    /// Each history counts from a random point in a range of 2^52 ids, so ids never repeat within a history, and two
+    /// given sessions of different histories have the same id with probability 2^-52.
     pub(crate) fn session_id(&self, index: Index) -> SessionId {
         SessionId(match self.history() {
             Some(HistoryId(history)) => {
@@ -65,15 +66,16 @@ impl Catalog {
 }
 
 impl SessionId {
-    /// Returns the index of the entry that opened the session, if the id was issued below level 3. Later ids are opaque.
+    /// Returns the index of the entry that opened the session, if the id was issued below level 3. Later ids are
+    /// opaque.
     pub(crate) fn embedded_index(self) -> Option<Index> {
         (self.0 < SESSION_RANGE).then_some(Index(self.0 % (1 << INDEX_BITS)))
     }
 }
 
 impl ClusterId {
-    /// Returns the id of a cluster that is restored from a backup of this one. It is never zero, and its level-2 session ids differ
-    /// from this cluster's.
+    /// Returns the id of a cluster that is restored from a backup of this one. It is never zero, and its level-2
+    /// session ids differ from this cluster's.
     #[must_use]
     pub fn restored(self, random: u64) -> ClusterId {
         let drawn = ClusterId(random | 1);

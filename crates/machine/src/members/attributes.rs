@@ -35,7 +35,8 @@ pub struct MemberAttributes {
     pub learner: bool,
     /// Whether the member is about to be stopped. It then does not lead, and clients are directed to other nodes.
     pub drained: bool,
-    /// Whether the node was explicitly given the default name, so that it can replace the member with that name.
+    /// Whether the node's name was set explicitly although it equals the default name. Only then can a node with the
+    /// default name replace the member with the same name.
     pub named: bool,
     /// The `HOST:PORT` of the member's Kafka listener, or an empty string if it has none.
     pub kafka: String,

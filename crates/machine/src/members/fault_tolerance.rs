@@ -123,7 +123,7 @@ fn majority(voters: usize) -> u64 {
 
 impl FaultTolerance {
     /// Computes the fault tolerance of a plan, given which nodes are alive. New voters count as alive because the
-    /// change waits for them, unless they vote before they have the data.
+    /// change waits for them to catch up, unless the plan makes them voters before they have the data.
     #[must_use]
     pub fn of(catalog: &Catalog, plan: Option<&PlanMembers>, is_alive: impl Fn(NodeId) -> bool) -> FaultTolerance {
         let before = &catalog.voters;

@@ -30,10 +30,11 @@ record!(Recover {
 });
 
 impl Recover {
-    /// Appends a random number to the reason, so that two recoveries from copies of one directory start different histories.
+    /// Appends a random number to `reason`, so that two recoveries from copies of the same data directory start
+    /// different histories.
     ///
-    /// The nonce is not a separate field because the entry must stay readable at level 2. A cluster that is recovered at that level
-    /// then also gets a distinct history as soon as its level is raised.
+    /// The nonce is not a separate field because the entry must stay readable at level 2. A cluster that is recovered
+    /// at that level then also gets a distinct history as soon as its level is raised.
     #[must_use]
     pub fn with_nonce(self, nonce: u64) -> Recover {
         let reason = format!("{} (recovery {nonce:016x})", self.reason);

@@ -51,7 +51,7 @@ pub enum Serving {
     },
     /// This cluster will serve once it has received all data of another cluster.
     TakingOver {
-        /// The takeover's change.
+        /// The id of the takeover change.
         change: ChangeId,
     },
     /// No cluster serves until it is known whether another cluster has taken over. This cluster's state may predate
@@ -80,7 +80,7 @@ pub struct Fence {
     pub index: Index,
     /// The cluster that is taking over.
     pub to: ClusterId,
-    /// The takeover's change in that cluster.
+    /// The id of the takeover change in that cluster.
     pub change: ChangeId,
     /// The HTTP addresses of that cluster's nodes.
     pub addresses: Vec<String>,
@@ -158,7 +158,8 @@ impl Service {
         service
     }
 
-    /// Returns whether the clients' latest writes may be in another cluster that is not known to continue serving.
+    /// Returns whether this cluster may lack the clients' latest writes, because they may have gone to another cluster
+    /// that is not known to be still serving.
     #[must_use]
     pub fn may_lack_writes(&self) -> bool {
         matches!(self.serving, Serving::TakingOver { .. } | Serving::Unresolved { .. })
@@ -243,9 +244,9 @@ impl Machine {
         }
     }
 
-    /// Resumes serving after the other cluster has been lost. Its activity since the handover is unknown, so anything
-    /// that it may have executed must not run again. All sessions are therefore expired, and timers that became due in
-    /// the meantime are deleted.
+    /// Resumes serving after the other cluster has been lost. The other cluster's activity since the handover is
+    /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired, and
+    /// timers that became due in the meantime are deleted.
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
@@ -379,8 +380,8 @@ fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decisio
     }
 }
 
-/// Applies another cluster's response to the question of which cluster serves. Returns `None` if the entry is not a
-/// response for the current unresolved period.
+/// Applies another cluster's response to this cluster's query about which of the two is serving. Returns `None` if the
+/// entry is not a response for the current [`Serving::Unresolved`] state.
 fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request: &HandOver) -> Option<Decision> {
     let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
     let Serving::Unresolved {

@@ -65,7 +65,8 @@ record!(PlanMigration {
 });
 
 impl PlanMigration {
-    /// Returns the streams that every application has without declaring them. A cluster lists them only after their first event.
+    /// Returns the streams that every application has without declaring them. A cluster lists them only after their
+    /// first event.
     #[must_use]
     pub fn implicit_streams(application: &str) -> [String; 2] {
         [failed_timers_of(application), replies_of(application)]

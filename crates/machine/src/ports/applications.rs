@@ -48,7 +48,7 @@ pub enum CallOutcome {
 /// The reason why a guest's call ended abnormally.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trap {
-    /// A panic, `unreachable`, a division by zero, memory out of bounds.
+    /// A WebAssembly trap, such as a panic, `unreachable`, a division by zero or an out-of-bounds memory access.
     Guest,
     /// A panic with a message from the application. The message is the same on every node.
     Panic(String),

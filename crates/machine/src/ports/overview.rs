@@ -73,9 +73,9 @@ pub struct Status {
 /// Timers and row expiries that are due and have not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TimerBacklog {
-    /// Their number, as of the last periodic count.
+    /// The number of due timers and row expiries, as of the last periodic count.
     pub due: u64,
-    /// Milliseconds since the oldest became due.
+    /// The time since the oldest of them became due, in milliseconds.
     pub lag_ms: u64,
 }
 
@@ -87,8 +87,8 @@ pub trait Overview: Send + Sync {
     fn timer_backlog(&self) -> TimerBacklog {
         TimerBacklog::default()
     }
-    /// Checks that this node's own state lets it serve requests and that it votes if it is meant to. The error is a reason for an
-    /// operator. Does not check that a leader is reachable.
+    /// Checks that this node's own state allows it to serve requests, and that the node is a voter unless it is meant
+    /// to remain a learner. The error is a message for an operator. Does not check that a leader is reachable.
     fn readiness(&self) -> Pending<'_, Result<(), String>>;
     /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;

@@ -55,7 +55,7 @@ pub enum Read {
         /// The query's name.
         query: String,
         payload: Bytes,
-        /// The table. If it is not a kept table, this is an ordinary query.
+        /// The table's name. If it is not a retained table, this is an ordinary query.
         table: String,
         /// The shape in which the query reads the table.
         shape: crate::Shape,

@@ -22,8 +22,9 @@ pub trait Rehearser {
     fn hosts(&mut self) -> (&mut dyn Applications, &mut dyn Applications);
     /// Records the result of a rehearsed command.
     fn tried(&mut self, trial: Trial<'_>);
-    /// Records that a command could not be rehearsed, through no fault of the new version. This node then reports no
-    /// results for the window. If the server itself failed, it would fail again once the new version is active.
+    /// Records that a command could not be rehearsed, for a reason that the new version did not cause. This node then
+    /// reports no results for the window. If the cause is a fault in the server, that fault would recur once the new
+    /// version is active.
     fn failed(&mut self, change: ChangeId, stop: &Stop);
     /// Discards all instances. This is called at the end of each entry.
     fn end_entry(&mut self);
@@ -66,7 +67,7 @@ pub struct TrialResult {
     pub schedule: Schedule,
 }
 
-/// The state after a command of each timer and row expiry that either version has changed.
+/// The state, after a command, of each timer and row expiry that either version has changed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     /// By key: a JSON object with `at_ms`, `command`, `version` and `payload`, or `None` if there is no such timer.

@@ -70,7 +70,7 @@ pub trait StateTxn: StateRead {
     }
     /// Appends an event to a stream, after the events of all earlier entries.
     fn emit(&mut self, stream: &str, event: crate::EventView<'_>);
-    /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default is for
-    /// implementations that store no streams.
+    /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default
+    /// implementation does nothing, and is for types that store no streams.
     fn emit_batch(&mut self, _stream: &str, _base: crate::Offset, _batch: Bytes) {}
 }

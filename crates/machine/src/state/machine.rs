@@ -53,7 +53,7 @@ pub struct World<'a> {
     pub txn: &'a mut dyn StateTxn,
     /// Runs commands.
     pub applications: &'a mut dyn Applications,
-    /// Converts documents between shapes, apart from the instances that run commands.
+    /// Converts documents between shapes, using instances that are separate from those that run commands.
     pub converter: &'a mut dyn Applications,
     /// Runs upcoming versions for rehearsals, if this node can take part in them.
     pub rehearser: Option<&'a mut dyn Rehearser>,
@@ -171,8 +171,8 @@ pub struct Machine {
     pub(crate) timer_due: Option<TimeMs>,
     /// The commands that the last control entry ran for timers or Kafka clients.
     pub(crate) commands_run: Vec<(Request, Outcome)>,
-    /// The time until which tables count as recently written, and the tables that the catalog has already recorded for
-    /// this hour.
+    /// The end of the current hour of log time, and the tables whose write in this hour the catalog has already
+    /// recorded.
     pub(crate) recently_written: (TimeMs, Vec<TableId>),
     /// The bytes to chain into the digest at the end of the entry. The buffer is reused to avoid an allocation.
     pub(crate) trail: Vec<u8>,

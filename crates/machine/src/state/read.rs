@@ -60,7 +60,8 @@ impl Machine {
             return (failed.map_err(|error| read_misuse(error.into())), false);
         }
         let now = match read {
-            // The caller has just read the row. If it has expired since, no result would mean that it never expires.
+            // Return the expiry time even if it has passed. The caller has just read the row, and if the row has
+            // expired since, the caller would interpret an empty result as "never expires".
             Read::Get { table, .. } if table.starts_with(EXPIRY) => TimeMs(0),
             Read::Get { .. }
             | Read::Scan { .. }

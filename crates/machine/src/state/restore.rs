@@ -69,7 +69,8 @@ pub fn restore_row(
     // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {
-            // The TLS settings are inherited, so a change of them that is in effect stays in effect.
+            // The new cluster inherits the TLS settings, so a security change that has already taken effect is
+            // finalized.
             Subject::Security(security_change) if security_change.after == catalog.cluster.security => Stage::Finalized,
             Subject::Members(_) | Subject::Migration(_) | Subject::Takeover(_) | Subject::Security(_) => Stage::Aborted,
             Subject::Application(_) | Subject::Level(_) => change.stage,
@@ -78,7 +79,8 @@ pub fn restore_row(
     if !keeps_tokens && catalog.has(Feature::Access) {
         catalog.cluster.access.forget_tokens();
     }
-    // Cursors that name no history identify a feed by `since` alone, and may point past the end of the backup.
+    // Without this feature, a cursor contains no history id and identifies its feed by `since` alone. Change `since` to
+    // invalidate existing cursors, which may point past the end of the backup.
     if !catalog.has(Feature::UniqueIds) {
         for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
             feed.since.0 = feed.since.0.saturating_add(1);

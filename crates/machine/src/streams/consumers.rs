@@ -20,7 +20,8 @@ record!(Consumer { offset, committed });
 /// All consumers of a cluster, as of one index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Consumers {
-    /// The inner maps are shared, because each commit copies the value that was last published to the node.
+    /// The consumers by stream and name. The inner maps are reference-counted, because each commit clones the
+    /// `Consumers` value that was last published to the node.
     by_stream: BTreeMap<Arc<str>, Arc<BTreeMap<String, Consumer>>>,
 }
 

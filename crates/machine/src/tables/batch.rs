@@ -23,7 +23,7 @@ pub(crate) fn next_rows(
     let max = max.min(limits::CONVERT_ROWS_MAX);
     let mut start = after.to_vec();
     if !start.is_empty() {
-        // Appending a zero byte gives the smallest key after it.
+        // Appending a zero byte gives the smallest key that is greater than `after`.
         start.push(0);
     }
     let mut found = RowBatch::default();

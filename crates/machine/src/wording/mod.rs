@@ -27,7 +27,8 @@ fn translate_known(message: &str, depth: usize) -> Option<String> {
         let (prefix, placeholders) = parse(current);
         let mut translated = prefix.to_owned();
         let known = |capture: &Capture<'_>| translate_known(capture.value, depth + 1);
-        // Resolve the placeholder that can fail first, so that no other is translated in vain.
+        // Resolve the `known` placeholder first. It is the only kind that can fail, which would make translating the
+        // others unnecessary.
         let required = match captures.iter().find(|capture| capture.kind == "known") {
             Some(capture) => known(capture)?,
             None => String::new(),

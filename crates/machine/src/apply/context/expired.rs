@@ -16,9 +16,9 @@ use crate::{Cause, Feature, Misuse, Row, TableId, TimeMs, limits};
 
 // These values determine the outcome of commands. Changing one requires a new level.
 
-/// Expired rows that one command or read may skip.
+/// The maximum number of expired rows that one command or read may skip.
 const SKIPPED_ROWS_MAX: usize = 100_000;
-/// Bytes of expired rows that one command or read may skip.
+/// The maximum total size, in bytes, of the expired rows that one command or read may skip.
 const SKIPPED_BYTES_MAX: usize = 64 << 20;
 
 /// Decides which rows have expired.
@@ -70,7 +70,8 @@ impl CommandContext<'_> {
         clock.skipped_rows.get() > SKIPPED_ROWS_MAX || clock.skipped_bytes.get() > SKIPPED_BYTES_MAX
     }
 
-    /// Charges the call for expired rows that it has skipped. The host charges fuel only for the rows that a scan returns.
+    /// Charges the call for expired rows that it has skipped. The host charges fuel only for the rows that a scan
+    /// returns.
     pub(super) fn charge_skipped(&self, rows: usize, bytes: usize) -> Result<(), Misuse> {
         self.expiry_clock.skipped_rows.update(|total| total + rows);
         self.expiry_clock.skipped_bytes.update(|total| total + bytes);
@@ -113,7 +114,7 @@ impl CommandContext<'_> {
         timer.map_or(Ok(false), |timer| self.has_passed(row, &timer))
     }
 
-    /// Returns whether a row's stored expiry timer hides it.
+    /// Returns whether a row is hidden because the time in its stored expiry timer has passed.
     fn has_passed(&self, row: (TableId, &[u8]), timer: &Row) -> Result<bool, Misuse> {
         let clock = &self.expiry_clock;
         if !clock.has_reached(expiry_time(&timer.document)) {
@@ -142,7 +143,8 @@ impl CommandContext<'_> {
             let Some((first, last)) = rows.keys().next().zip(rows.keys().next_back()) else {
                 return Ok(());
             };
-            // Expiries have the same order as their rows, and one scan is much cheaper than a lookup per row.
+            // Expiry timers are stored in the same order as their rows, and one scan is much cheaper than a lookup per
+            // row.
             let (start, end) = ([&prefix[..], first].concat(), [&prefix[..], last, &[0]].concat());
             let mut due = Vec::new();
             let mut visit = |key: &[u8], timer: &Row| {
@@ -218,7 +220,8 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Deletes the expired rows whose values in a unique index this command has given to other rows. Returns whether there were any.
+    /// Deletes the expired rows whose values in a unique index this command has given to other rows. Returns whether
+    /// there were any.
     pub(super) fn delete_expired_duplicates(&mut self, rows: Vec<(TableId, Bytes)>) -> Result<bool, Misuse> {
         let mut has_deleted = false;
         for (table, key) in rows {

@@ -9,8 +9,8 @@ use crate::tables::timers;
 use crate::tables::timers::{EXPIRY, TIMER_TABLE};
 use crate::{Cause, Feature, Misuse, MoveProgram, Row, StoredMove, TableId, TimeMs, limits};
 
-/// Returns the expiry time in a row of the timer table. The row begins with the time of the next attempt to delete. If that was
-/// postponed, or the row has a [stamp](timers::stamp), the original time follows.
+/// Returns the expiry time that a row of the timer table stores. The row begins with the time of the next deletion
+/// attempt. If the deletion was postponed, or the row has a [stamp](timers::stamp), the original expiry time follows.
 pub(crate) fn expiry_time(timer: &[u8]) -> Option<TimeMs> {
     let (next_attempt, rest) = timer.split_first_chunk()?;
     Some(TimeMs(u64::from_be_bytes(*rest.first_chunk().unwrap_or(next_attempt))))
@@ -37,7 +37,8 @@ impl CommandContext<'_> {
         Ok(at.map(|at| at.0.to_string().into()))
     }
 
-    /// Returns the time in a row's expiry timer, as extended by a hold.
+    /// Returns the time in a row's expiry timer, including any extension by a hold (a change of expiry rules that is
+    /// not yet applied to all stored rows).
     pub(super) fn effective_expiry(&self, row: (TableId, &[u8]), timer: &Row) -> Result<Option<TimeMs>, Misuse> {
         let catalog = self.tables.catalog;
         if !timers::has_holds(catalog, self.application()) {
@@ -67,7 +68,7 @@ impl CommandContext<'_> {
             return Err(Misuse::Failed(Oversize::Key { bytes }.failure()));
         }
         self.charge(key.len())?;
-        // An expired row counts as deleted, so a later time must not bring it back.
+        // An expired row counts as deleted, so setting a later expiry time must not make it visible again.
         if self.is_expired(table, key)? {
             return Ok(());
         }
@@ -85,7 +86,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Copies a row's expiry time to its counterpart on the other side of a move.
+    /// Copies a row's expiry time to the corresponding row in the other table of a move.
     pub(super) fn copy_expiry(
         &mut self,
         one: &StoredMove,

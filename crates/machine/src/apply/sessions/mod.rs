@@ -136,8 +136,8 @@ impl Sessions {
         }
     }
 
-    /// Caches the reply to a request that was [`SessionLookup::New`], and discards the replies that are settled or exceed the
-    /// limits.
+    /// Caches the reply to a request that was [`SessionLookup::New`]. Discards the replies that the client has
+    /// confirmed receiving, and those that exceed the limits.
     pub(crate) fn remember(&mut self, idempotency_key: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
         let Some(session) = self.open.get_mut(&idempotency_key.session) else {
             return;
@@ -147,7 +147,7 @@ impl Sessions {
         session.bytes += reply_bytes(&reply, request.is_some());
         session.replies.insert(idempotency_key.sequence, reply, request);
         let window = Sequence(session.highest.0.saturating_sub(limits::SESSION_WINDOW - 1));
-        // A client cannot settle sequence numbers beyond its current request.
+        // A client cannot confirm receiving replies for sequence numbers beyond its current request.
         let settled = idempotency_key.settled.min(idempotency_key.sequence);
         session.shrink(window.max(settled), limits::SESSION_REPLY_BYTES_MAX);
         self.bytes = self.bytes - before + session.bytes;

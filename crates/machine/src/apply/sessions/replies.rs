@@ -4,7 +4,7 @@ use super::RequestHash;
 use crate::log::codec::{Codec, Error, Reader, put_varint};
 use crate::{Reply, Sequence};
 
-/// The capacity up to which the buffer is never shrunk.
+/// The buffer is shrunk only if its capacity exceeds this number of replies.
 const SPARE: usize = 64;
 
 /// A cached reply.

@@ -1,8 +1,8 @@
 //! Rehearsals, which run a new version on live commands before its switch: their plans and their results.
 //!
-//! A rehearsal proceeds in windows. The leader opens each window with an entry that names the nodes that rehearse in
-//! it. Each of these nodes reports its findings once the next window has opened. A window counts when all of its nodes
-//! have reported the same digest.
+//! A rehearsal proceeds in windows, which are ranges of the log. The leader opens each window with an entry that names
+//! the nodes that rehearse in it. Each of these nodes reports its findings once the next window has opened. A window's
+//! findings count towards the rehearsal's result when all of its nodes have reported the same digest.
 
 mod schedule;
 mod trial;
@@ -45,15 +45,16 @@ record!(RehearsalPlan {
 });
 
 impl RehearsalPlan {
-    /// Added to `commands` to request a rehearsal that never completes, so that the version cannot switch. The client
-    /// aborts the change once it has seen the requested number. Every release accepts such a plan.
+    /// The value that a client adds to `commands` to request a rehearsal that never completes, so that the new version
+    /// never becomes active. The client aborts the change once the requested number of commands has been rehearsed.
+    /// Every release accepts such a plan.
     pub const ENDLESS: u64 = 1 << 50;
 
     /// Returns the number of commands that the operator asked for, against which progress is shown.
     #[must_use]
     pub fn commands_requested(&self) -> Option<u64> {
         let commands = self.commands.checked_sub(Self::ENDLESS).unwrap_or(self.commands);
-        // Earlier clients send only `ENDLESS`.
+        // Older clients send `ENDLESS` without adding a number of commands to it.
         let is_by_time_only = commands == 0 && self.for_ms > 0;
         (!is_by_time_only).then_some(if commands == 0 { self.commands } else { commands })
     }
@@ -139,7 +140,8 @@ impl fmt::Display for Expected {
 }
 
 impl Expected {
-    /// Returns whether the value survives formatting and parsing, which also enforces the size limits.
+    /// Returns whether formatting the value and parsing the result yields the same value. Parsing also enforces the
+    /// size limits.
     pub(crate) fn is_valid(&self) -> bool {
         self.to_string().parse().as_ref() == Ok(self)
     }
@@ -199,7 +201,8 @@ impl DeclaredDifference {
 pub struct OpenWindow {
     /// The change that is rehearsed.
     pub change: ChangeId,
-    /// The window that must currently be open, or 0 for none. This prevents two leaders from each opening a successor.
+    /// The window that must currently be open, or 0 for none. This prevents two leaders from both opening the next
+    /// window.
     pub after: Index,
     /// The nodes that rehearse in the new window.
     pub nodes: BTreeSet<NodeId>,
@@ -375,7 +378,8 @@ impl Sample {
         Sample::ranked(samples, &Aspect::ALL)
     }
 
-    /// Ranks by the given aspects only. The order is replicated state, so it must not depend on aspects that only some nodes know.
+    /// Ranks the samples, considering only the given aspects. The order is replicated state, so it must not depend on
+    /// aspects that only some nodes know.
     fn ranked(samples: Vec<Sample>, aspects: &[(Aspect, &str)]) -> Vec<Sample> {
         let mut seen: BTreeMap<(String, String), usize> = BTreeMap::new();
         let rank = |sample: Sample| {
@@ -405,9 +409,9 @@ pub struct Rehearsal {
     pub windows: BTreeMap<Index, Window>,
     /// The log time at which the first window opened.
     pub since: Option<TimeMs>,
-    /// The log time at which the latest counted window closed.
+    /// The log time at which the latest window that is included in `found` closed.
     pub until: Option<TimeMs>,
-    /// The combined findings of all counted windows.
+    /// The combined findings of all windows for which every assigned node reported the same digest.
     pub found: Findings,
     /// A window for which two nodes reported different digests, if any.
     pub divergent_window: Option<Index>,

@@ -9,8 +9,9 @@ use crate::tables::json;
 use crate::tables::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
 use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError};
 
-/// Returns the schedules of the active and the new version. Both cover every timer and expiry that either version has written, so
-/// leaving a timer alone equals setting it to the value that it has.
+/// Returns the schedules of the active and the new version. Both schedules cover every timer and expiry that either
+/// version has written. A version that leaves a timer unchanged therefore has the same schedule as one that sets the
+/// timer to its current value.
 pub(super) fn schedules(
     state: &dyn StateRead,
     tables: &Tables<'_>,
@@ -76,7 +77,8 @@ impl StoredTimer {
         })
     }
 
-    /// Converts the payload as the new version would when it runs the timer. If an upcast fails, the payload is compared as it is.
+    /// Converts the payload as the new version would when it runs the timer. If an upcast fails, the payload is
+    /// compared as it is.
     fn upcast(mut self, tables: &Tables<'_>, converter: &mut dyn Applications) -> Result<StoredTimer, Stop> {
         let Some((contract, transform)) = tables.contract().zip(tables.transform()) else {
             return Ok(self);

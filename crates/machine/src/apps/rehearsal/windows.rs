@@ -55,7 +55,8 @@ pub(in crate::apps) fn is_ready(change: &Change, node: NodeId) -> bool {
     matches!(change.readiness.get(&node), Some(Readiness::Ready { .. }))
 }
 
-/// Returns whether a node has failed to report on an earlier window for the duration of a whole later window.
+/// Returns whether a node's report is missing for more than one closed window, which means that the node is at least a
+/// whole window late.
 fn is_silent(rehearsal: &Rehearsal, node: NodeId) -> bool {
     let closed = rehearsal.windows.values().filter(|window| window.closed.is_some());
     let waiting = closed.filter(|window| window.nodes.contains(&node) && !window.found.contains_key(&node));
@@ -122,7 +123,8 @@ pub(crate) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
     }
 }
 
-/// Records a node's findings for a window. The window counts once all of its nodes have reported the same digest.
+/// Records a node's findings for a window. They are added to the rehearsal's result once all of the window's nodes have
+/// reported the same digest.
 pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs, report: WindowReport) -> Decision {
     if !report.findings.is_valid() {
         return refused("no_rehearsal", "the report exceeds the size limits");
@@ -136,7 +138,7 @@ pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs,
     };
     let before = rehearsal.has_seen_enough(&plan);
     let Some(window) = rehearsal.windows.get_mut(&report.window) else {
-        // The window was already counted, or has expired.
+        // The window's findings were already added to the result, or the window has expired.
         return Decision::Done { index };
     };
     let Some(closed) = window.closed.filter(|_| window.nodes.contains(&report.node)) else {

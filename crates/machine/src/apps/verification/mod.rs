@@ -263,8 +263,8 @@ fn check_round_trip<'a>(
         old,
         new,
     } = round_trip;
-    // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
-    // directions.
+    // The document as the active version reads it now must be computed without the upcoming version's code. The round
+    // trip may use that code in both directions, as it would after the switch.
     let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| {
         if from == to {
             Ok(Bytes::copy_from_slice(document))

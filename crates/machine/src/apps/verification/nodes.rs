@@ -56,7 +56,7 @@ pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: 
         );
     }
     let data = &mut catalog.rehearsals.entry(id).or_default().data;
-    // Nodes that have reported still count. Only the others are replaced.
+    // Keep the nodes that have already reported, and replace only the others.
     data.nodes.retain(|node| data.found.contains_key(node));
     data.nodes.extend(assign.nodes);
     data.since = time;
@@ -80,7 +80,8 @@ pub(crate) fn record_verification(
         return refused("no_rehearsal", reason);
     };
     if data.nodes.insert(report.node) {
-        // This node was replaced but has reported after all, so its result counts in place of one replacement.
+        // This node was replaced but has now reported, so use its result and stop waiting for one of the replacement
+        // nodes.
         let instead = data.waiting().find(|node| *node != report.node);
         if let Some(node) = instead {
             data.nodes.remove(&node);

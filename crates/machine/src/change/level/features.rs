@@ -61,7 +61,7 @@ pub enum Feature {
     PartialRows,
     /// Old versions of an application move from the catalog to a table.
     VersionArchive,
-    /// Applications take turns when more timers are due than one entry runs.
+    /// Applications are scheduled round-robin when more timers are due than one entry can run.
     FairTimers,
     /// An expired row cannot be read, even before it is deleted.
     HiddenExpiredRows,

@@ -1,10 +1,11 @@
 //! The cluster's level: the set of features that all nodes use, from the entry that enables it.
 //!
-//! Nodes of earlier releases park at any entry that they do not know. A raise is therefore not planned in the log. Its
-//! readiness is computed from the registrations, which every release writes, and its switch is its only entry.
+//! Nodes of earlier releases park at any entry that they do not know. A level raise therefore has no planning entry.
+//! Its readiness is computed from the node registrations, which every release writes, and the entry that enables the
+//! level is its only entry.
 //!
-//! A member holds the level by registering the current level as its maximum, although its binary supports a higher one.
-//! To nodes of every release, it then looks like a member that is not ready.
+//! A member *holds the level*, which prevents a raise, by registering the current level as its maximum although its
+//! binary supports a higher one. Nodes of every release then treat it as a member that is not ready.
 
 pub(crate) mod features;
 
@@ -159,8 +160,8 @@ impl Node {
 }
 
 impl Catalog {
-    /// Returns the registrations that hold the level. Every member that supports a higher level gets one, so the hold
-    /// survives the downgrade of any of them.
+    /// Returns the registrations that hold the cluster at its current level. There is one for every member that
+    /// supports a higher level, so the hold remains in effect if any one of those members is downgraded.
     #[must_use]
     pub fn hold_level(&self) -> Vec<RegisterNode> {
         let members = self

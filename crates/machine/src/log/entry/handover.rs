@@ -7,7 +7,7 @@ use crate::{ChangeId, ClusterId, Index, record, variants};
 pub struct HandOver {
     /// The cluster that is taking over.
     pub to: ClusterId,
-    /// The takeover's change in that cluster.
+    /// The id of the takeover change in that cluster.
     pub change: ChangeId,
     pub step: HandoverStep,
 }
@@ -33,11 +33,11 @@ pub enum HandoverStep {
         /// The index of the fence to lift. `None` matches any fence.
         fence: Option<Index>,
     },
-    /// Resumes serving because the other cluster is lost, together with all writes that it has accepted since the
-    /// handover.
+    /// Resumes serving because the other cluster is permanently lost. All writes that the other cluster has accepted
+    /// since the handover are lost with it.
     Reopen,
-    /// Registers the other cluster as a possible successor. If this cluster later loses entries, it asks that cluster
-    /// which of them is serving.
+    /// Registers the other cluster as a possible successor. If this cluster later loses entries, it asks the other
+    /// cluster which of the two is serving the clients.
     Announce {
         /// The HTTP addresses of the other cluster's nodes. An empty list removes the registration.
         addresses: Vec<String>,

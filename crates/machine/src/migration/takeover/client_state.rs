@@ -90,7 +90,7 @@ impl Machine {
                 is_its && !more
             })?;
             if has_failed(state, name)? {
-                // Failure records make rows larger, so the page is filled again.
+                // Adding the failure records makes the rows larger, so add this application's timers to the page again.
                 page.bytes = bytes;
                 for row in page.rows.split_off(first) {
                     let by_key = [&prefix[..1], &row.key[1..]].concat();
@@ -144,8 +144,8 @@ impl Machine {
         Ok(Ok(()))
     }
 
-    /// Deletes the outdated client state from the time when this cluster served before the source did. Returns `false`
-    /// if some remains.
+    /// Deletes the outdated client state that remains from the period in which this cluster last served, before the
+    /// source took over. Returns `false` if some of that state remains.
     pub(super) fn delete_outdated_state(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
@@ -204,15 +204,16 @@ impl Machine {
         Ok((rows, all))
     }
 
-    /// Adopts a session. An undecodable session is dropped, and its client receives a session expiry.
+    /// Imports a session. A session that cannot be decoded is dropped, and its client is told that the session has
+    /// expired.
     fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
         }
     }
 
-    /// Adopts a consumer. If it cannot be decoded or would exceed the consumer limit, it is dropped and must start
-    /// again.
+    /// Imports a consumer. A consumer that cannot be decoded or would exceed the consumer limit is dropped, and loses
+    /// its position.
     fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
         let names = std::str::from_utf8(names).ok().and_then(|names| names.split_once('\0'));
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {

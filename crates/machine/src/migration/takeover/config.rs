@@ -4,8 +4,8 @@ use serde_json::{Map, Value};
 
 use crate::Catalog;
 
-/// The relative difference up to which two floating-point numbers are equal. Parsing can change the last digit of one, and a copied
-/// configuration has been parsed more often than its original.
+/// The relative difference up to which two floating-point numbers are considered equal. Parsing can change a number's
+/// last digit, and a copied configuration has been parsed more often than the original.
 const TOLERANCE: f64 = 1e-14;
 
 /// The configuration of an application's active version.
@@ -13,7 +13,7 @@ const TOLERANCE: f64 = 1e-14;
 pub struct ActiveConfig(Map<String, Value>);
 
 impl ActiveConfig {
-    /// Returns a top-level member.
+    /// Returns a top-level member of the configuration's JSON object.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.0.get(name)

@@ -250,7 +250,7 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
             ),
         )),
         (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
-            // The reason is stored, so its wording is frozen, and is translated for display.
+            // The reason is stored in replicated state, so its wording is frozen. It is translated for display.
             takeover.giving_up = Some("somebody has given it up".to_owned());
             Ok(ChangeEventKind::TakeoverAbandoned)
         }

@@ -195,8 +195,8 @@ impl Requester {
 }
 
 impl Access {
-    /// Returns whether the caller can still administer the cluster after the token `but` is revoked. A cluster without
-    /// an administrator would be locked.
+    /// Returns whether the caller can still administer the cluster after the token `but` is revoked. Without an
+    /// administrator, access control could no longer be changed.
     pub(super) fn still_administers(&self, by: Option<&Caller>, but: Option<TokenId>) -> bool {
         let is_its_own = but.is_some() && by.is_some_and(|caller| caller.token == but);
         !is_its_own && self.evaluate(by, &Action::to(Right::Administer)).is_allowed()

@@ -1,7 +1,8 @@
 //! Permissions for commands of the built-in `documents` application, which depend on the payload.
 //!
-//! The grant `send documents COMMAND.COLLECTION` permits a command for one collection. No command name contains a dot, so
-//! releases and levels without [`Feature::CollectionGrants`] store such a grant and it permits nothing there.
+//! The grant `send documents COMMAND.COLLECTION` permits a command for one collection. Releases and levels without
+//! [`Feature::CollectionGrants`] store such a grant, but it permits nothing there because no command name contains a
+//! dot.
 //!
 //! Apply uses these rules, so they can change only with a new level.
 
@@ -19,10 +20,10 @@ const ABOUT: &str = "Collections of JSON documents, without code of one's own";
 const CHUNKS_TABLE: &str = "pieces";
 /// Tables that hold data of all collections. No per-collection grant covers them.
 const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
-/// Hexadecimal digits in the unguessable part of an upload's name.
+/// The number of hexadecimal digits in the unguessable part of an upload's name.
 const UPLOAD_DIGITS: usize = 32;
 
-/// A required permission that can own its last name. See [`Action`].
+/// A required permission. It is like [`Action`], except that `what` can be an owned string.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission<'a> {
     right: Right,
@@ -31,7 +32,7 @@ pub struct Permission<'a> {
 }
 
 impl Permission<'_> {
-    /// Returns the form that roles are checked against.
+    /// Returns the permission as an [`Action`], which can be checked against roles.
     #[must_use]
     pub fn action(&self) -> Action<'_> {
         Action {
@@ -80,8 +81,8 @@ impl Catalog {
         application == DOCUMENTS && self.active_version(DOCUMENTS).is_none_or(is_builtin)
     }
 
-    /// Returns the permission that decides whether `caller` may send a command: the caller may send it if and only if it has
-    /// that permission. If the command requires several, the result is the first one that the caller lacks.
+    /// Returns the permission that decides whether `caller` may send a command: the caller may send it if and only if
+    /// it has that permission. If the command requires several, the result is the first one that the caller lacks.
     #[must_use]
     pub fn permission_to_send<'a>(
         &self,
@@ -103,8 +104,8 @@ impl Catalog {
         result.err().unwrap_or(any_command.into())
     }
 
-    /// Returns whether a reply to `caller` must not name the rows of a table, because it is a collection that the caller may not
-    /// read.
+    /// Returns whether a reply to `caller` must not name the rows of a table, because it is a collection that the
+    /// caller may not read.
     pub(crate) fn hides_documents(&self, caller: Option<&Caller>, application: &str, table: &str) -> bool {
         self.has(Feature::CollectionGrants)
             && self.is_builtin_documents(application)
@@ -124,7 +125,7 @@ impl Catalog {
     }
 }
 
-/// Checks of one caller's roles. Each returns the first missing permission as its error.
+/// Permission checks against one caller's roles. Each method returns the first missing permission as its error.
 struct Check<'c> {
     catalog: &'c Catalog,
     caller: Option<&'c Caller>,
@@ -157,8 +158,8 @@ impl Check<'_> {
         self.require(Action::within(Right::Read, DOCUMENTS, CHUNKS_TABLE).into())
     }
 
-    /// The application also accepts arrays in place of objects. Such a payload, or any other that is not understood here,
-    /// requires [`Check::any_write`].
+    /// Requires the permissions for each write in a `write` payload. The application also accepts arrays in place of
+    /// objects. Such a payload, or any other that this function cannot parse, requires [`Check::any_write`].
     fn writes(&self, payload: &[u8]) -> Result<(), Permission<'static>> {
         let Err(missing) = self.any_write() else {
             return Ok(());
@@ -182,7 +183,8 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// A document that references a file can be used to read the file and to delete it.
+    /// Requires the permission to reference a file from a document. A document that references a file can be used to
+    /// read the file and to delete it.
     fn reference(&self, collection: &str, value: &[u8]) -> Result<(), Permission<'static>> {
         match unique_text(value, "upload") {
             Some(upload) if collection_of(&upload) == Some(collection) => Ok(()),
@@ -191,7 +193,8 @@ impl Check<'_> {
         }
     }
 
-    /// A chunk can replace part of a stored file, so it counts as a write to the file's collection.
+    /// Requires the permission to upload a chunk of a file. A chunk can replace part of a stored file, so it counts as
+    /// a write to the file's collection.
     fn check_chunk(&self, payload: &[u8]) -> Result<(), Permission<'static>> {
         let name = payload.split_first();
         let name = name.and_then(|(length, rest)| rest.get(..usize::from(*length)));
@@ -208,7 +211,8 @@ fn collection_of(upload: &str) -> Option<&str> {
     upload.split_once('.').map(|(collection, _)| collection)
 }
 
-/// Release 0.2.0 also named uploads `SESSION-SEQUENCE`, which any principal can guess.
+/// Returns whether an upload's name has the random, unguessable form. Release 0.2.0 also named uploads
+/// `SESSION-SEQUENCE`, which any principal can guess.
 fn is_random(upload: &str) -> bool {
     upload.len() == UPLOAD_DIGITS && upload.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -222,7 +226,8 @@ fn members<'d>(object: &'d [u8], name: &'static str) -> impl Iterator<Item = &'d
         .map(|member| json::value(member.value))
 }
 
-/// Returns `None` for a duplicated member, because parsers disagree about which occurrence counts.
+/// Returns the value of the member with that name. Returns `None` if the member is missing or duplicated, because
+/// parsers disagree about which duplicate to use.
 fn unique_member<'d>(object: &'d [u8], name: &'static str) -> Option<&'d [u8]> {
     let mut values = members(object, name);
     values.next().filter(|_| values.next().is_none())

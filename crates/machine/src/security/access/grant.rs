@@ -237,7 +237,7 @@ impl std::str::FromStr for Grant {
         let right = Right::read(first).ok_or_else(|| ParseGrantError::Right(first.to_owned()))?;
         let mut grant = Grant::all(right);
         for (position, word) in words.enumerate() {
-            // Only topics and groups have capitals in their names.
+            // Only the names of Kafka topics and consumer groups can contain uppercase letters.
             let may_be_kafkas = matches!(
                 right,
                 Right::Follow | Right::Consume | Right::Produce | Right::Create | Right::Manage

@@ -15,7 +15,7 @@ struct Part {
     /// The field that the part stores. Tests use it to check that the table is complete and keeps its order.
     #[cfg(test)]
     name: &'static str,
-    /// Returns whether decoding restores the catalog without this part.
+    /// Returns whether the part can be omitted, because decoding yields the same catalog without it.
     is_empty: fn(&Catalog) -> bool,
     encode: fn(&Catalog, &mut Vec<u8>),
     /// Reads the part into a catalog that contains all earlier parts.
@@ -116,7 +116,8 @@ const OTHER_CHANGES: Part = Part {
     decode: |catalog, reader| decode_others(reader, catalog.cluster.level).map(|read| catalog.changes.extend(read)),
 };
 
-/// The first part of every contract. It also records which contracts exist, so it is stored whenever one does.
+/// The first part of every contract. It also records which contracts exist, so it is stored whenever any contract
+/// exists.
 const COMMAND_CONTRACTS: Part = Part {
     #[cfg(test)]
     name: "contracts contracts.transform contracts.upcasts",

@@ -57,7 +57,8 @@ pub struct Catalog {
     pub retired: Section<BTreeMap<String, BTreeSet<Version>>>,
     /// Retained tables that the active version does not declare, by application.
     pub retained_tables: Section<BTreeMap<String, BTreeMap<String, TableId>>>,
-    /// For each change, the voters that it does not wait for. A voter counts again once it reports.
+    /// For each change, the voters that the change does not wait for. A voter is required again once it reports its
+    /// readiness.
     pub absent: BTreeMap<ChangeId, BTreeSet<NodeId>>,
     /// Secondary indexes, by application.
     pub indexes: Section<BTreeMap<String, Indexes>>,

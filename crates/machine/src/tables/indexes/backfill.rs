@@ -57,8 +57,8 @@ pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> 
     })
 }
 
-/// Schedules a rescan of the indexes that levels below 3 may have left incomplete. A unique index lacks fingerprints, and any index
-/// lacks the rows of which a command changed only the expiry time.
+/// Schedules a rescan of the indexes that levels below 3 may have left incomplete. At those levels, a unique index
+/// stores no fingerprints, and any index loses a row if a command changes only that row's expiry time.
 pub(crate) fn rescan_incomplete(catalog: &mut Catalog, time: TimeMs) {
     let indexes = catalog
         .indexes
@@ -207,7 +207,8 @@ impl Machine {
                 // In a rescan, a row that cannot be converted keeps its entry.
                 Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
-                // Below that level, conversion failures are recorded with the index, so this error is unexpected.
+                // Without `Feature::UniqueValues`, conversion failures are recorded with the index, so this error is
+                // unexpected.
                 Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
             }
         }

@@ -1,7 +1,8 @@
-//! Fingerprints of JSON values, by which a unique index compares arrays, objects, and strings or numbers that are too long for a key.
+//! Fingerprints of JSON values, by which a unique index compares arrays, objects, and strings or numbers that are too
+//! long for a key.
 //!
-//! Two values have the same fingerprint if they differ only in whitespace, escapes, number notation or the order of object members.
-//! Fingerprints are stored in the state, so the encoding must never change.
+//! Two values have the same fingerprint if they differ only in whitespace, escapes, number notation or the order of
+//! object members. Fingerprints are stored in the state, so the encoding must never change.
 
 use super::values::Decimal;
 use crate::Digest;
@@ -12,7 +13,7 @@ const ARRAY_END: u8 = b']';
 const OBJECT: u8 = b'{';
 const STRING: u8 = b'"';
 const NUMBER: u8 = b'0';
-/// `true`, `false`, `null`, and any token that cannot be normalized.
+/// The tag for `true`, `false`, `null`, and any token that cannot be normalized.
 const VERBATIM: u8 = b'?';
 
 /// Returns the fingerprint of a sequence of values.
@@ -24,7 +25,8 @@ pub(super) fn of(values: &[&[u8]]) -> Digest {
     Digest::of(&encoded)
 }
 
-/// Appends the canonical encoding of a value. This takes one pass and no recursion, because documents can be nested to any depth.
+/// Appends the canonical encoding of a value. This takes one pass and no recursion, because documents can be nested to
+/// any depth.
 fn encode(mut text: &[u8], out: &mut Vec<u8>) {
     // For each open container: `None` for an array, and for an object the position of its first member in `members`.
     let mut open: Vec<Option<usize>> = Vec::new();

@@ -11,7 +11,8 @@ use crate::{Digest, TimeMs, limits};
 
 /// The key prefix of the index entries that map a row's key to its [`Listing`]. The row's key follows.
 const BY_KEY: u8 = 0;
-/// Prefix of the rows that enforce uniqueness by fingerprint. The fingerprint and the row's key follow. Scans never see them.
+/// Prefix of the rows that enforce uniqueness by fingerprint. The fingerprint and the row's key follow. Scans never see
+/// them.
 const BY_FINGERPRINT: u8 = 2;
 
 /// Tag of a row that cannot be converted to the index's shape.
@@ -20,7 +21,8 @@ const UNCONVERTIBLE: u8 = 0;
 const INEXACT: u8 = 1;
 /// Tag of a row whose encoded values are exact. In a unique index, no other row may have the same values.
 const EXACT: u8 = 2;
-/// A row of a unique index whose values do not fit in a key. Their fingerprint follows the values.
+/// Tag of a row in a unique index whose values do not fit in a key. The fingerprint of the values follows the encoded
+/// values.
 const FINGERPRINTED: u8 = 3;
 /// Initial capacity of a listing, which avoids a reallocation for a number or a short string.
 const TYPICAL_BYTES: usize = 24;
@@ -105,7 +107,8 @@ impl Listing {
         index_key(BY_VALUES, self.values(), row)
     }
 
-    /// Returns the key prefix under which all rows with equal values are found, or `None` if the row is exempt from uniqueness.
+    /// Returns the key prefix under which all rows with equal values are found, or `None` if the row is exempt from
+    /// uniqueness.
     pub(crate) fn unique_prefix(&self) -> Option<Vec<u8>> {
         if self.is_exact() {
             Some(self.value_key(&[]))
@@ -119,7 +122,8 @@ impl Listing {
     }
 }
 
-/// Builds the key of an index row. Every indexed write builds three, and `concat` loops over its parts twice.
+/// Builds the key of an index row. This avoids `concat`, which iterates over its parts twice, because every indexed
+/// write builds three keys.
 #[inline]
 fn index_key(prefix: u8, values: &[u8], row: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(1 + values.len() + row.len());
@@ -142,7 +146,7 @@ pub(crate) struct Growth {
 pub(crate) struct ViolationDelta {
     pub(crate) duplicates: i64,
     pub(crate) failed: i64,
-    /// `duplicates` for each value, by [`Listing::unique_prefix`].
+    /// The change in `duplicates` for each indexed value, by [`Listing::unique_prefix`].
     pub(crate) growth: BTreeMap<Vec<u8>, Growth>,
     /// The keys of the rows whose earlier samples are obsolete.
     changed: Vec<Bytes>,
@@ -184,7 +188,7 @@ impl StoredIndex {
         delta.apply_to(&mut self.duplicates, &mut self.failed, &mut self.samples);
     }
 
-    /// Makes the leader visit all rows again. The index keeps serving scans meanwhile.
+    /// Restarts the backfill, so that the leader scans all rows again. The index keeps serving scans in the meantime.
     pub(crate) fn rescan(&mut self, time: TimeMs) {
         self.reached.clear();
         (self.scanned, self.since, self.done) = (0, time, None);

@@ -19,8 +19,8 @@ const TEXT: u8 = 7;
 /// Arrays, objects, oversized values and invalid JSON. They all have the same encoding.
 const OTHER: u8 = 8;
 
-/// Appends a value, which is the first in `text`. Returns whether the appended bytes identify the value, which is false
-/// for a missing value, `null`, and the values in [`OTHER`].
+/// Appends the encoding of the JSON value at the start of `value`. Returns whether the appended bytes identify the
+/// value. They do not for a missing value, `null`, and the values that are encoded as [`OTHER`].
 pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
     let value = value.map_or(&b"null"[..], |text| &text[..json::length(text)]);
     let started = out.len();
@@ -83,7 +83,8 @@ pub(super) fn put_prefix(text: &[u8], out: &mut Vec<u8>) {
 #[derive(Default)]
 pub(super) struct Decimal<'n> {
     pub(super) is_negative: bool,
-    /// The text from the first to the last digit that is not zero. It may contain the decimal point, and is empty for zero.
+    /// The text from the first to the last digit that is not zero. It may contain the decimal point, and is empty for
+    /// zero.
     significant: &'n [u8],
     pub(super) point: i64,
 }

@@ -70,7 +70,7 @@ pub(crate) fn failed(number: usize, key: &[u8]) -> Vec<u8> {
     [&[FAILED, number_of(number)], key].concat()
 }
 
-/// Returns the key that marks a row of the original table as lacking the part of this move.
+/// Returns the key that marks a row of the original table as missing the part that move `number` holds.
 pub(crate) fn partial(number: usize, key: &[u8]) -> Vec<u8> {
     [&[PARTIAL, number_of(number)], key].concat()
 }
@@ -83,7 +83,7 @@ fn of_new(to: TableId, new: &[u8]) -> Vec<u8> {
     [&[BY_NEW], &to.0.to_be_bytes()[..], &length(new), new].concat()
 }
 
-/// A move's number fits in a byte, because there are at most [`crate::limits::MOVES_MAX`] moves.
+/// Returns a move's number as a byte. It fits, because there are at most [`crate::limits::MOVES_MAX`] moves.
 fn number_of(number: usize) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX)
 }

@@ -48,7 +48,8 @@ pub struct RunningMoves {
     pub links: TableId,
     /// Whether the new version is active, so that its writes are copied back to the source tables.
     pub switched: bool,
-    /// Before the switch, whether rows that cannot be moved are left out. After it, whether a revert may restore partial rows.
+    /// Before the switch, whether rows that cannot be moved are left out. After it, whether a revert may restore
+    /// partial rows.
     pub approved: bool,
     /// Whether an operator has paused the backfill.
     pub paused: bool,
@@ -94,7 +95,8 @@ pub struct StoredMove {
     pub done: Option<TimeMs>,
     /// The number of rows whose target key is owned by another row.
     pub clashes: u64,
-    /// Before the switch, the number of rows that cannot be moved. After it, the number of rows that lack this part.
+    /// Before the switch, the number of rows that cannot be moved. After the switch, the number of split rows whose
+    /// part in this move's target table is missing.
     pub failed: u64,
     /// Examples of conflicting and failed rows.
     pub samples: Vec<RowViolation>,
@@ -116,7 +118,7 @@ record!(StoredMove {
     samples
 });
 
-/// One side of a move.
+/// The source or the target of a move.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Side<'m> {
     pub(crate) name: &'m str,
@@ -350,7 +352,7 @@ fn set_direction(catalog: &mut Catalog, name: &str, switched: bool) {
     moving.switched = switched;
     moving.approved &= !tracks_partial_rows;
     for one in &mut moving.moves {
-        // Rows that an operator approved leaving out no longer count as violations.
+        // Rows that were omitted with an operator's approval no longer count as violations.
         (one.clashes, one.failed) = (0, 0);
         one.samples.clear();
     }

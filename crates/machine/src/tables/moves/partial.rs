@@ -1,22 +1,24 @@
 //! Partial rows: rows of a split table of which the new version has deleted some parts, but not all.
 //!
-//! A revert restores such a row without the fields of its missing parts. The application may have intended that (it removed an
-//! optional field) or not (it meant to delete the row), so only the operator can decide. After the switch, [`StoredMove::failed`]
-//! counts the missing parts. While there are any, a manual revert needs approval, and every revert records them in the change's history.
+//! A revert restores such a row without the fields of its missing parts. The application may have intended that (it
+//! removed an optional field) or not (it meant to delete the row), so only the operator can decide. After the switch,
+//! [`StoredMove::failed`] counts the missing parts. While there are any, a manual revert needs approval, and every
+//! revert records them in the change's history.
 
 use super::{MoveProgram, RunningMoves, StoredMove};
 use crate::apply::refusal::refused;
 use crate::{Catalog, ChangeEventKind, ChangeId, Decision, Feature};
 
 impl StoredMove {
-    /// Returns whether this move holds the fields that no other move takes. Every row has such a part, under its original key.
+    /// Returns whether this move copies the main part of a split row: the fields that no other move copies. Every row
+    /// has a main part, which is stored under the row's original key.
     pub(crate) fn is_main_part(&self) -> bool {
         matches!(self.spec.forward.document, Some(MoveProgram::Keep { .. }))
     }
 }
 
 impl RunningMoves {
-    /// Returns whether a move takes one of several parts of its source rows.
+    /// Returns whether a move copies only a part of each source row, and shares its source table with another move.
     pub(crate) fn is_part(&self, number: usize) -> bool {
         let is_shared = |one: &StoredMove| self.moves.iter().filter(|other| other.from == one.from).count() > 1;
         let one = self.moves.get(number);
@@ -29,8 +31,8 @@ fn switched(catalog: &Catalog, change: ChangeId) -> Option<&RunningMoves> {
     (catalog.has(Feature::PartialRows) && moving.switched && moving.change == change).then_some(moving)
 }
 
-/// Describes the partial rows that a revert would leave, if there may be any. The text has no keys, because every role can read it.
-/// The text is stored in change history, so it is frozen.
+/// Describes the partial rows that a revert would leave, if there may be any. The text contains no row keys, because
+/// every role can read it. It is stored in change history, so it is frozen.
 pub(crate) fn describe(catalog: &Catalog, change: ChangeId) -> Option<String> {
     let describe = |one: &StoredMove| {
         let (from, to) = (&one.spec.from, &one.spec.to);
@@ -73,7 +75,7 @@ pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<ChangeE
     Some(ChangeEventKind::Text { text })
 }
 
-/// Starts a search for partial rows in the splits that switched before [`Feature::PartialRows`] was enabled.
+/// Starts a search for partial rows in the table splits that took effect before [`Feature::PartialRows`] was enabled.
 pub(crate) fn start_search(catalog: &mut Catalog) {
     let running = catalog.moves.values_mut().filter_map(|moves| moves.running.as_mut());
     for moving in running.filter(|moving| moving.switched) {

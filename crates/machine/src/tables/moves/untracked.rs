@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use crate::{Catalog, Change, ChangeId, Feature, Index};
 
 impl Catalog {
-    /// Returns a warning for each table in which a revert of change `id` may restore partial rows that the cluster cannot find.
+    /// Returns a warning for each table in which a revert of change `id` may restore partial rows that the cluster
+    /// cannot find.
     ///
     /// Call this on the catalog from before the revert, which removes the records of the moves.
     #[must_use]
@@ -40,7 +41,8 @@ impl Catalog {
         parts.into_iter().map(describe).collect()
     }
 
-    /// `switch` is `None` for a change that has not switched yet.
+    /// Returns whether the cluster has tracked partial rows ever since the entry `switch`, which is `None` for a change
+    /// that has not taken effect yet.
     fn has_tracked_partial_rows_since(&self, switch: Option<Index>) -> bool {
         if !self.has(Feature::PartialRows) {
             return false;
@@ -51,7 +53,8 @@ impl Catalog {
         let level = Feature::PartialRows.level();
         match self.raises().find(|(_, raise)| raise.from < level && level <= raise.to) {
             Some((raise, _)) => ended_earlier(raise),
-            // The oldest ended changes are discarded first. If one that ended before the switch remains, so would a later raise.
+            // The record of the level raise is no longer retained. Finished changes are discarded oldest first, so if a
+            // change that ended before the switch is still retained, the raise also preceded the switch.
             None => self.changes.values().any(ended_earlier),
         }
     }

@@ -19,17 +19,19 @@ pub const FAILED_TIMERS: &str = "/timers/failed";
 /// Key prefix of failure records. The application's name, a zero byte and the timer's key follow.
 const FAILURES: u8 = 2;
 
-/// Steps of the backoff that a timer skips if it exhausts its fuel, because each such attempt delays all applications.
+/// The number of additional times that the retry delay is doubled if a timer exhausts its fuel. Each such attempt
+/// delays all applications.
 const FUEL_DOUBLINGS: u64 = 6;
 
-/// The member that holds the failure record, in hexadecimal, while a timer is transferred to another cluster. A cluster
-/// without [`Feature::FailedTimers`] ignores it and keeps the pending timer, whereas it would reject a new kind of row.
+/// The JSON member that holds the failure record, in hexadecimal, while a timer is transferred to another cluster. A
+/// cluster without [`Feature::FailedTimers`] ignores this member and keeps the pending timer, whereas it would reject a
+/// new kind of row.
 const TRANSFERRED_MEMBER: &str = "\"/failure\":\"";
 
 /// The last failure of a timer. Nodes compare it, so it contains no message that a later release could reword.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TimerFailure {
-    /// Failed runs since the timer was scheduled.
+    /// The number of failed runs since the timer was scheduled.
     pub(super) attempts: u64,
     time: TimeMs,
     code: FailureCode,
@@ -113,7 +115,7 @@ pub(super) fn failed_keys(
     count: usize,
 ) -> Result<Vec<Bytes>, StateError> {
     let all = prefix_range(failure_key(&key_of(application, b"")));
-    // No key is longer, and the store limits the length of a bound.
+    // Truncate the bound, because the store limits its length. No key is this long, so the result is the same.
     let start = [&all.start, &start[..start.len().min(limits::KEY_BYTES_MAX + 1)]].concat();
     let mut keys = Vec::new();
     state.scan(TIMER_TABLE, &start, Some(&all.end), false, &mut |key, _| {
@@ -212,7 +214,8 @@ impl Machine {
         };
         self.store_timer(owner_and_key, &row, world)?;
         self.replace(&failure_key(&by_key), Some(failure.to_bytes().into()), world)?;
-        // This cluster may run another version of the application, so a takeover counts as a switch.
+        // This cluster may run another version of the application, so retry the failed timers as after a version
+        // switch.
         let owner = owner_and_key.split(|byte| *byte == 0).next().unwrap_or_default();
         self.retry_all(&String::from_utf8_lossy(owner), world)
     }

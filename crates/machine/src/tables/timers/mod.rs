@@ -1,7 +1,9 @@
-//! Timers: commands that an application schedules for later. The leader proposes an entry that runs them when they are due.
+//! Timers: commands that an application schedules for later. The leader proposes an entry that runs them when they are
+//! due.
 //!
-//! One system table stores the timers of all applications, indexed by owner and key, and by due time. An application sees its
-//! timers as the table [`TIMERS`]. Row expiries are stored as timers too, but they delete a row instead of running a command.
+//! One system table stores the timers of all applications, indexed by owner and key, and by due time. An application
+//! sees its timers as the table [`TIMERS`]. Row expiries are stored as timers too, but they delete a row instead of
+//! running a command.
 
 mod failed;
 mod holds;
@@ -69,7 +71,8 @@ pub(crate) struct Timer<'t> {
 }
 
 impl<'t> Timer<'t> {
-    /// Parses `{"at_ms":…,"command":…,"version":…,"payload":…}`. The last two fields are optional. Returns `None` if it is invalid.
+    /// Parses `{"at_ms":…,"command":…,"version":…,"payload":…}`. The last two fields are optional. Returns `None` if it
+    /// is invalid.
     pub(crate) fn read(document: &'t [u8]) -> Option<Timer<'t>> {
         let value = |pointer| json::find(document, pointer).map(json::value);
         let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse::<u64>().ok();

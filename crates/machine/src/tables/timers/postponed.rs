@@ -1,7 +1,7 @@
 //! Timers that came due while their application was removed, or was being migrated from another cluster.
 //!
-//! Such a timer is postponed by [`limits::TIMER_PUT_OFF_MS`]. A marker records that, so the timer becomes due again as soon as the
-//! application can run it. A marker whose timer was replaced or deleted is discarded.
+//! Such a timer is postponed by [`limits::TIMER_PUT_OFF_MS`]. A marker records that, so the timer becomes due again as
+//! soon as the application can run it. A marker whose timer was replaced or deleted is discarded.
 
 use bytes::Bytes;
 
@@ -9,7 +9,8 @@ use super::{BY_KEY, TIMER_TABLE, Timer, key_of, next_due, parts, row_of};
 use crate::state::machine::{Machine, Stop, World};
 use crate::{Feature, TimeMs, limits};
 
-/// Key prefix of the markers. It is followed by the application, a zero byte and the timer's key. The value is the postponed time.
+/// Key prefix of the markers. It is followed by the application, a zero byte and the timer's key. The value is the
+/// postponed time.
 const POSTPONED: u8 = 8;
 
 impl Machine {
@@ -28,7 +29,8 @@ impl Machine {
         self.replace(&marker, Some(row_of(due, b"")), world)
     }
 
-    /// Makes one batch of postponed timers due for each application that can run them. The entry that runs a batch resumes the next.
+    /// Makes one batch of postponed timers due for each application that can run them. The entry that runs this batch
+    /// then makes the next batch due.
     pub(super) fn resume_postponed(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         let mut start = vec![POSTPONED];
         while let Some((first, _)) = markers(&start, &[POSTPONED + 1], 1, world)?.pop() {

@@ -15,9 +15,9 @@ const SWEEPS: u8 = 3;
 /// An operator's request to retry or cancel failed timers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResolveTimers {
-    /// The application that scheduled them.
+    /// The application that scheduled the timers.
     pub application: String,
-    /// The action to apply to each of them.
+    /// The action to apply to each timer.
     pub action: TimerAction,
     /// At most [`limits::TIMER_RETRY_BATCH_MAX`] keys. Keys without a failed timer are ignored.
     pub keys: Vec<Bytes>,
@@ -49,7 +49,7 @@ impl TimerAction {
     }
 }
 
-/// Progress in retrying an application's failed timers after a version switch.
+/// The progress of a sweep, which retries all of an application's failed timers after a version switch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sweep {
     /// The last switch that has started a sweep.
@@ -90,10 +90,10 @@ impl Machine {
         self.store_sweep(application, Some(Bytes::new()), world)
     }
 
-    /// Makes one batch of failed timers due for each application whose version has switched.
+    /// Makes one batch of failed timers due for each application whose active version has changed.
     ///
-    /// This runs after every control entry and every automatic revert. A batch causes a `RunTimers` entry, which is a
-    /// control entry too, so a sweep drives itself to completion.
+    /// This runs after every control entry and every automatic revert. Each batch causes a `RunTimers` entry, which is
+    /// also a control entry and so triggers the next batch, until the sweep is complete.
     pub(crate) fn retry_after_switch(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         if !self.catalog.has(Feature::FailedTimers) || !self.catalog.serves() {
             return Ok(());

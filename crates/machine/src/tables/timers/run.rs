@@ -64,8 +64,8 @@ impl Machine {
         result
     }
 
-    /// Returns the latest expiry time that hides a row from the running command. However late a timer runs, it sees the rows that
-    /// expire at or after its due time, as it does below level 3.
+    /// Returns the latest expiry time that hides a row from the running command. A timer's command sees the rows that
+    /// expire at or after the timer's due time, even if it runs late. This matches the behavior below level 3.
     #[inline]
     pub(crate) fn expired_until(&self) -> TimeMs {
         self.timer_due

@@ -1,6 +1,7 @@
 //! Determines the payload version of a timer when it is scheduled.
 //!
-//! The version cannot be determined when the timer runs, because another version of the application may be active by then.
+//! The version cannot be determined when the timer runs, because another version of the application may be active by
+//! then.
 
 use std::borrow::Cow;
 
@@ -10,8 +11,9 @@ use super::Timer;
 use crate::tables::json;
 use crate::{Catalog, Feature, Manifest};
 
-/// Prefix of the keys in the configuration table that hold each command's highest payload version. The SDK reads them. A
-/// level without [`Feature::TimerVersions`] finds no such row, whereas an unknown table would fail the command.
+/// Prefix of the keys in the configuration table that hold each command's highest payload version. The SDK reads these
+/// keys. At a level without [`Feature::TimerVersions`], such a read finds no row, whereas a read from a separate,
+/// unknown table would fail the command.
 pub const TIMER_VERSION_PREFIX: &str = "/timers/version/";
 
 /// Returns the highest payload version, as text, of the command that a configuration key names.

@@ -99,7 +99,8 @@ impl<'a> CommandContext<'a> {
         for (table, key) in written {
             let row = match self.effects.writes.get(table, &key) {
                 Some(row) => row.clone(),
-                // Only its expiry time has changed. Earlier levels treat that as a deletion.
+                // Only the row's expiry time has changed. Levels without this feature index the row as if it were
+                // deleted.
                 None if self.tables.catalog.has(Feature::HiddenExpiredRows) => continue,
                 None => None,
             };
@@ -145,7 +146,8 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         let indexing = self.indexing.as_ref();
-        // Reporting an update costs a copy of the catalog, and an active index can have duplicates indefinitely.
+        // Recording a change to the samples requires a copy of the catalog, and an active index can have duplicates
+        // indefinitely. A change is therefore recorded only if the write can affect the samples.
         let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.refers_to(key));
         let affects_samples = index.has_violations() && (!self.has_fingerprints() || is_sampled());
         if affects_samples || indexing.is_some_and(|indexing| indexing.deltas.contains_key(&id)) {

@@ -1,8 +1,8 @@
 //! Enforcement of unique indexes that may already contain duplicates.
 //!
-//! Below [`Feature::UniqueValues`], a unique index does not compare values that need a fingerprint. The duplicates accepted then
-//! are counted and sampled. A command is refused only if it increases the number of rows that share a value.
-//! Expired rows do not count towards that number.
+//! Below [`Feature::UniqueValues`], a unique index does not compare values that need a fingerprint. The duplicates
+//! accepted then are counted and sampled. A command is refused only if it increases the number of rows that share a
+//! value. Expired rows do not count towards that number.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ impl CommandContext<'_> {
         self.tables.catalog.has(Feature::UniqueValues)
     }
 
-    /// Records that a row has taken a value of a unique index.
+    /// Records that a row now has a value in a unique index, and counts a duplicate if another row has the same value.
     pub(super) fn claim_value(
         &mut self,
         id: TableId,
@@ -55,7 +55,7 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// Records that a row has given up a value of a unique index.
+    /// Records that a row no longer has its previous value in a unique index.
     pub(super) fn release_value(
         &mut self,
         id: TableId,
@@ -82,13 +82,15 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// Returns whether the command has written a row in place of an expired one. The row then claims its values again.
+    /// Returns whether the command has written a row in place of an expired one. If so, the row's values must be
+    /// checked for uniqueness again, even if they are unchanged.
     pub(super) fn replaces_expired(&self, index: &StoredIndex, key: &[u8]) -> Result<bool, Misuse> {
         let is_written = || self.effects.writes.get(index.rows_of, key).is_some();
         Ok(index.spec.unique && is_written() && self.was_expired(index.rows_of, key)?)
     }
 
-    /// Returns the first row that has not expired among those that share the values of `key`, starting at the result of [`Self::like`].
+    /// Returns the key of the first unexpired row that has the same indexed values as the row `key`. The search starts
+    /// at `like`, which is the result of [`Self::find_duplicate`].
     fn first_live(
         &self,
         id: TableId,
@@ -97,7 +99,7 @@ impl CommandContext<'_> {
         prefix: &[u8],
         mut like: Bytes,
     ) -> Result<Option<Bytes>, Misuse> {
-        // A background scan of the table refuses nothing.
+        // A backfill never refuses a command, so it does not need to exclude expired rows.
         if !self.hides_expired(index.rows_of)
             || self.effects.writes.get(index.rows_of, key).is_none()
             || !self.is_enforced(index)
@@ -134,7 +136,8 @@ impl CommandContext<'_> {
     /// Returns the key of the last row before `end` that is stored under `prefix` and that this command has not moved.
     fn last_stored(&self, id: TableId, prefix: &[u8], end: &[u8]) -> Result<Option<Bytes>, Misuse> {
         let mut found = None;
-        // Rows are indexed in ascending order, so a reverse scan passes fewer entries that the command has freed.
+        // Rows are indexed in ascending order, so a reverse scan has to skip fewer entries that this command has
+        // removed.
         let mut visit = |position: &[u8], _: &Row| {
             let key = || Bytes::copy_from_slice(position.get(prefix.len()..).unwrap_or_default());
             found = self.effects.writes.get(id, position).is_none().then(key);
@@ -144,15 +147,16 @@ impl CommandContext<'_> {
         Ok(found)
     }
 
-    /// Accepts duplicates that the source of a migration could have stored at an earlier level. They are reported like local ones.
+    /// Accepts duplicates that the source of a migration could have stored at an earlier level. They are reported like
+    /// local ones.
     pub(crate) fn allow_imported_duplicates(&mut self) {
         if let Some(indexing) = &mut self.indexing {
             indexing.is_import = true;
         }
     }
 
-    /// Adds the fingerprint of a row's stored document if the background scan has not reached the row yet. Otherwise, rewriting one
-    /// of two existing duplicates would count as creating the duplicate.
+    /// Adds the fingerprint of a row's stored document if the background scan has not reached the row yet. Otherwise,
+    /// rewriting one of two existing duplicates would count as creating the duplicate.
     pub(super) fn backfill_fingerprint(&mut self, id: TableId, index: &StoredIndex, key: &[u8]) -> Result<(), Misuse> {
         if index.done.is_some() || !self.has_fingerprints() {
             return Ok(());
@@ -176,7 +180,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Adds a row to the index's samples if it is a duplicate that no sample names.
+    /// Adds a row to the index's samples if the row is a duplicate and no existing sample refers to it.
     pub(crate) fn sample_duplicate(&mut self, id: TableId, index: &StoredIndex, key: &[u8]) -> Result<(), Misuse> {
         if index.duplicates == 0 || index.samples.len() >= limits::CONVERSION_SAMPLES_MAX || !self.has_fingerprints() {
             return Ok(());
@@ -204,7 +208,7 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// Describes the rows by which the command violates a unique index, if it does.
+    /// Describes the rows that violate a unique index as a result of this command. Returns `None` if there are none.
     pub(super) fn violation(&self, delta: &ViolationDelta) -> Option<String> {
         let sample = if self.has_fingerprints() {
             let is_import = self.indexing.as_ref().is_some_and(|indexing| indexing.is_import);

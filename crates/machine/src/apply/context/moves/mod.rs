@@ -58,7 +58,8 @@ impl<'a> DirectedMove<'a> {
         Misuse::Failed(Cause::Unmoved { row }.into())
     }
 
-    /// The reason is stored, so its wording is frozen, and is translated for display.
+    /// Creates the error for a row that cannot be moved. `text` is stored in replicated state, so its wording is
+    /// frozen. It is translated for display.
     fn failed_with(self, key: &[u8], text: impl Into<String>) -> Misuse {
         let text = text.into();
         self.failed(key, TransformFailure::Message { text })
@@ -191,7 +192,7 @@ impl<'a> CommandContext<'a> {
         let Some(rival) = self.conflicting_row(directed, place)? else {
             return self.put_moved(directed, key, None, place);
         };
-        // The conflicting row now has one competitor fewer for the key, so it is propagated again.
+        // This row no longer conflicts with the other row that maps to the same key, so propagate the other row again.
         let delta = self.move_delta(directed);
         delta.duplicates -= 1;
         delta.forget(key);
@@ -270,8 +271,8 @@ impl<'a> CommandContext<'a> {
         self.copy_expiry(directed.stored_move(), directed.back, key, place)
     }
 
-    /// Reads a row on one side of a move, in that side's shape. A row on the old side is then converted to the new
-    /// version's shape.
+    /// Reads a row from the source or target table of a move, in that table's shape. A row of the previous version's
+    /// table is then converted to the new version's shape.
     fn document_at(
         &mut self,
         directed: DirectedMove<'a>,
@@ -296,7 +297,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Converts a document of the old side to the new version's shape if `up` is set, and back otherwise.
+    /// Converts a document from the previous version's shape to the new version's shape if `up` is set, and in the
+    /// opposite direction otherwise.
     fn in_later_shape(
         &mut self,
         directed: DirectedMove<'a>,
@@ -416,7 +418,7 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Returns the key to which this move has linked a row on the other side.
+    /// Returns the key of the row in the move's other table that is linked to the row `key`.
     fn linked_key(&self, directed: DirectedMove<'_>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         let mut pairs = self.pairs(directed, key, directed.back)?.into_iter();
         let ours = pairs.find(|pair| pair.number == directed.number);
@@ -431,7 +433,8 @@ impl<'a> CommandContext<'a> {
         Ok(rival.map(|pair| (pair.number, if directed.back { pair.new } else { pair.old })))
     }
 
-    /// Returns the links of a row on the new side if `is_new` is set, and on the old side otherwise.
+    /// Returns the links of the row `key`, which is in the new version's table if `is_new` is set, and in the previous
+    /// version's table otherwise.
     fn pairs(&self, directed: DirectedMove<'_>, key: &[u8], is_new: bool) -> Result<Vec<Pair>, Misuse> {
         let to = directed.stored_move().to;
         let range = if is_new {
@@ -450,7 +453,7 @@ impl<'a> CommandContext<'a> {
         Ok(found.keys().map(pair).collect())
     }
 
-    /// Adds or removes the link between a row and its key on the other side.
+    /// Adds or removes the link between the row `key` and the row `place` in the move's other table.
     fn link(&mut self, directed: DirectedMove<'_>, key: &[u8], place: &[u8], is_there: bool) {
         let (old, new) = if directed.back { (place, key) } else { (key, place) };
         let pair = Pair {

@@ -1,4 +1,5 @@
-//! Tracks the rows of a split table that a revert would restore with a part missing. See [`crate::tables::moves::partial`].
+//! Tracks the rows of a split table that a revert would restore with a part missing. See
+//! [`crate::tables::moves::partial`].
 
 use bytes::Bytes;
 
@@ -63,7 +64,8 @@ impl<'a> CommandContext<'a> {
         let mut has_main = false;
         if let Some(main) = main.map(|number| directed.with(number)) {
             has_main = self.row(main.stored_move().to, place)?.is_some();
-            // Removing a document's last field deletes the row, which is wrong while its empty main part exists.
+            // Removing a document's last field deletes the original row. That row must still exist if its main part
+            // does, even if the main part is empty, so propagate the main part again.
             if has_main && self.row(original, place)?.is_none() {
                 self.propagate_rows(main, [place])?;
             }

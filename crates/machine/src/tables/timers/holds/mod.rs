@@ -1,10 +1,12 @@
-//! Holds: protection of documents from their old expiry times while those are recomputed.
+//! Holds, which prevent documents from expiring at their old expiry times while those times are recomputed.
 //!
-//! The built-in `documents` application applies a changed rule to its rows page by page, with a timer. Until that timer has
-//! processed its last page, a hold under the same key lists the changes. The *effective* expiry time of a row is its stored time with
-//! those changes applied. It decides whether the row is hidden or deleted, and reads return it. The recomputation stores it.
+//! The built-in `documents` application applies a changed expiry rule to its rows page by page, using a timer. Until
+//! that timer has processed its last page, a *hold* with the same key as the timer lists the rule changes. The
+//! *effective* expiry time of a row is its stored time with those changes applied. The effective time determines
+//! whether the row is hidden or deleted. Reads return it, and the recomputation stores it.
 //!
-//! Invariant: the effective time is never before the stored time, and a row that had expired before a change stays expired.
+//! Invariant: the effective time is never before the stored time, and a row that had expired before a change stays
+//! expired.
 
 mod rules;
 
@@ -24,7 +26,8 @@ const HOLDS: u8 = 6;
 const HISTORY: &str = "history";
 /// The table that stores the file chunks of all documents.
 const CHUNKS_TABLE: &str = "pieces";
-/// Changes that a hold lists separately. This affects expiry times, so changing it requires a new level.
+/// The maximum number of rule changes that a hold stores separately. Beyond that, the oldest two are merged. This value
+/// affects expiry times, so changing it requires a new level.
 const CHANGES_MAX: usize = 16;
 
 /// The rows that a hold covers.
@@ -34,7 +37,8 @@ enum Scope<'c> {
     Documents(&'c str),
     /// The earlier versions of a collection's documents.
     Versions(&'c str),
-    /// All file chunks, because a chunk does not name its document. This hold exists while any other does.
+    /// All file chunks, because a chunk does not identify its document. This hold exists as long as any other hold
+    /// exists.
     Files,
 }
 
@@ -79,9 +83,10 @@ impl<'c> Scope<'c> {
 /// The rule changes that the stored expiry times of some rows may not reflect yet.
 #[derive(Debug, Default)]
 struct Hold {
-    /// Oldest first.
+    /// The rule changes, oldest first.
     changes: Vec<RuleChange>,
-    /// Earlier values of `expire_after_ms`. They identify the rule-based times of rows that do not record the origin of their time.
+    /// Earlier values of `expire_after_ms`. If a row does not record whether its expiry time came from a rule, these
+    /// values are used to infer that.
     former_rules: BTreeSet<u64>,
 }
 record!(Hold { changes, former_rules });
@@ -94,9 +99,11 @@ struct RuleChange {
     time: TimeMs,
     /// The new lifetime. `None` if the rule was removed.
     lifetime_ms: Option<u64>,
-    /// For versions, the amount by which the lifetime grew. A version does not record when it was replaced.
+    /// For earlier versions of documents, the amount by which the lifetime grew. It is needed because a document
+    /// version does not record when it was replaced.
     added_ms: u64,
-    /// The latest time at which a covered version was replaced. It differs from `time` only after a merge.
+    /// The latest time at which a document version that this change covers was replaced. It differs from `time` only
+    /// after two changes have been merged.
     last_time: TimeMs,
 }
 record!(RuleChange {
@@ -108,7 +115,8 @@ record!(RuleChange {
 });
 
 impl RuleChange {
-    /// Returns one change that covers the rows of both, and retains them as long as the more generous one.
+    /// Merges two changes into one that covers the rows of both, and retains each row at least as long as either change
+    /// would.
     fn merge(self, other: RuleChange) -> RuleChange {
         let lifetimes = self.lifetime_ms.zip(other.lifetime_ms);
         RuleChange {
@@ -130,7 +138,8 @@ impl Hold {
         self.changes.push(change);
     }
 
-    /// Applies the changes to an expiry time that was set at the entry `set_at`. `extend` returns the time that one change yields.
+    /// Applies the rule changes to an expiry time that was set at the entry `set_at`. `extend` returns the expiry time
+    /// that results from one change, or `None` if the row no longer expires.
     fn apply(
         &self,
         mut at: TimeMs,
@@ -165,7 +174,7 @@ fn parse_number(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(json::value(value)).ok()?.parse().ok()
 }
 
-/// Returns whether an application's rows can be held.
+/// Returns whether holds apply to an application's rows.
 #[inline]
 pub(crate) fn has_holds(catalog: &Catalog, application: &str) -> bool {
     catalog.is_builtin_documents(application) && catalog.has(Feature::DocumentsUpgrade)
@@ -176,7 +185,8 @@ pub(crate) fn stamp(at: TimeMs, set_at: Index) -> Vec<u8> {
     [at.0.to_be_bytes(), set_at.0.to_be_bytes()].concat()
 }
 
-/// Returns the effective expiry time of a row of an application that [has holds](has_holds). `timer` is the row of its expiry timer.
+/// Returns the effective expiry time of a row of an application that [has holds](has_holds). `timer` is the row of its
+/// expiry timer.
 pub(crate) fn effective_expiry(
     state: &dyn StateRead,
     catalog: &Catalog,
@@ -199,7 +209,7 @@ pub(crate) fn effective_expiry(
     let Some(hold) = scope.load(state)? else {
         return Ok(stored);
     };
-    // A time that was set below level 3 has no stamp, and precedes every change.
+    // An expiry time that was set below level 3 does not record the entry that set it, and precedes every rule change.
     let set_at = parts(timer).and_then(|(_, stamp)| stamp.get(size_of::<u64>()..)?.first_chunk().copied());
     let set_at = Index(set_at.map_or(0, u64::from_be_bytes));
     Ok(match scope {

@@ -1,6 +1,7 @@
 //! Starts a hold when the expiry rules of a collection change, and ends it when the recomputation is complete.
 //!
-//! Changes are detected by comparing configurations, so every cause is covered: a switch, a revert, and the raise to level 3.
+//! Changes are detected by comparing configurations, so every cause is covered: a switch, a revert, and the raise to
+//! level 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +20,11 @@ const KNOWN_RULES: &[u8] = &[5];
 /// The member of a collection's rules that marks it as permanently dropped.
 const DROPPED: &str = "/dropped";
 
-/// The rules as of the last comparison. Dropped collections keep theirs until they are purged.
+/// The expiry rules as of the last comparison. The rules of a dropped collection are retained until it is purged.
 #[derive(Debug)]
 struct KnownRules {
-    /// The switch or revert that was compared last. It is encoded first, so it can be checked without decoding the rest.
+    /// The switch or revert that was compared last. It is encoded first, so it can be checked without decoding the
+    /// rest.
     switch: (Index, Version),
     collections: BTreeMap<String, Rules>,
 }
@@ -33,7 +35,8 @@ struct Rules {
     expire_after_ms: Option<u64>,
     /// `None` if versions are retained indefinitely, and 0 if none are retained.
     versions_for_ms: Option<u64>,
-    /// Every `expire_after_ms` that the collection had below level 3, when rows did not record the origin of their expiry time.
+    /// Every `expire_after_ms` that the collection had below level 3, when rows did not record the origin of their
+    /// expiry time.
     legacy: BTreeSet<u64>,
     is_dropped: bool,
 }
@@ -62,7 +65,7 @@ fn members(config: &str) -> BTreeMap<String, &[u8]> {
     members.filter_map(|it| Some((name(it.name)?, it.value))).collect()
 }
 
-/// Returns the names of the holds that have a timer, with the holds.
+/// Returns the name and content of each hold that has a recomputation timer.
 fn holds(state: &dyn StateRead) -> Result<Vec<(Vec<u8>, Hold)>, StateError> {
     let mut holds = Vec::new();
     state.scan(TIMER_TABLE, &[HOLDS], Some(&[HOLDS + 1]), false, &mut |key, row| {
@@ -96,7 +99,8 @@ impl Machine {
         self.update_holds(world)
     }
 
-    /// Adds the differences between `known` and the active rules to holds. Returns the rules for the next comparison.
+    /// Compares `known` with the active rules, and records each difference in a hold. Returns the rules for the next
+    /// comparison.
     fn compare_rules(
         &mut self,
         index: Index,
@@ -109,7 +113,8 @@ impl Machine {
         };
         let config = members(tables.contract().map_or("", |contract| &contract.config));
         let can_expire = |table: &str| tables.id(table).is_some_and(|id| catalog.expiring.contains(&id));
-        // Below level 3, a rule change left existing documents alone, and they were readable until their deletion.
+        // Below level 3, a rule change did not affect existing documents, and expired documents were readable until
+        // their deletion. The first comparison therefore uses time 0, so that it treats no document as already expired.
         let is_first = known.is_none();
         let time = if is_first { TimeMs(0) } else { self.position.time };
         let change = |lifetime_ms, added_ms| RuleChange {
@@ -132,7 +137,8 @@ impl Machine {
             } else {
                 before.is_none_or(|before| before.is_dropped || before.expire_after_ms != now.expire_after_ms)
             };
-            // After a takeover, copied rows can have the times of a former rule although this cluster's rule is unchanged.
+            // After a takeover, copied rows can have expiry times from a former rule although this cluster's rule is
+            // unchanged.
             let timer = config
                 .get(TIMERS)
                 .and_then(|timers| json::member(timers, &Scope::Documents(name).name()));
@@ -181,7 +187,8 @@ impl Machine {
         past
     }
 
-    /// Adds a change to a hold, and cancels its recomputation so that [`Machine::update_holds`] restarts it from the first row.
+    /// Adds a change to a hold, and cancels its recomputation so that [`Machine::update_holds`] restarts it from the
+    /// first row.
     fn add_change(
         &mut self,
         scope: Scope<'_>,
@@ -211,7 +218,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Sets the timer of a recomputation unless it is pending. The module of 0.2.0 cannot run it, so it waits for the upgrade.
+    /// Sets the timer that recomputes a scope's expiry times, unless that timer is already pending. The `documents`
+    /// module of release 0.2.0 lacks the timer's command, so the timer is not set until the module has been upgraded.
     fn start_recomputation(&mut self, scope: Scope<'_>, world: &mut World<'_>) -> Result<(), Stop> {
         let (command, collection, options) = match scope {
             Scope::Documents(collection) => ("recompute_expiry", collection, r#","shorten":false"#),
@@ -225,7 +233,8 @@ impl Machine {
         if !can_run || world.txn.get(TIMER_TABLE, &by_key)?.is_some() {
             return Ok(());
         }
-        // The current entry must not run it: the entry has already checked that it has the code for its timers.
+        // The timer must not be due in the current entry, because the node has already checked that it has the code for
+        // this entry's timers.
         let due = TimeMs(self.position.time.0.saturating_add(1));
         let payload = format!(
             r#"{{"collection":{},"timer":{}{options}}}"#,
@@ -236,10 +245,12 @@ impl Machine {
         self.store_timer(&by_key[1..], &row_of(due, timer.as_bytes()), world)
     }
 
-    /// Ensures that each hold has a recomputation, ends those without rows, and derives the hold on file chunks from the rest.
+    /// Ensures that each hold has a recomputation timer, ends the holds that cover no rows, and derives the hold on
+    /// file chunks from the remaining holds.
     pub(in crate::tables::timers) fn update_holds(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         let catalog = self.catalog.clone();
-        // A removed application keeps its holds and their timers. Installing it again is a switch, which calls this again.
+        // A removed application keeps its holds and their timers. Reinstalling it activates a version, which calls this
+        // function again.
         let Some(tables) = Tables::of(&catalog, DOCUMENTS) else {
             return Ok(());
         };
@@ -251,8 +262,8 @@ impl Machine {
             if let Scope::Documents(collection) = scope
                 && (tables.id(collection).is_none() || is_being_deleted(collection))
             {
-                // A dropped collection keeps its hold, and is recomputed if it is created again. One that is being deleted has no
-                // kept table, so its hold ends.
+                // A dropped collection keeps its hold, and its expiry times are recomputed if it is created again. A
+                // collection that is being deleted permanently has no retained table, so its hold ends.
                 self.cancel_recomputation(scope, world)?;
                 let mut has_rows = false;
                 if let Some(table) = catalog.retained_table(DOCUMENTS, collection) {
@@ -279,8 +290,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Ends a hold if its timer has just been applied without scheduling another page. A hold survives a timer that fails, is refused
-    /// or is cancelled.
+    /// Ends a hold if its timer has just been applied without scheduling another page. A hold survives a timer that
+    /// fails, is refused or is cancelled.
     pub(in crate::tables::timers) fn end_hold(
         &mut self,
         application: &str,
@@ -297,7 +308,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Postpones a row's deletion if a hold has extended its life. Returns whether it did.
+    /// Postpones a row's deletion if a hold has extended the row's expiry time. Returns whether the deletion was
+    /// postponed.
     pub(in crate::tables::timers) fn postpone_if_held(
         &mut self,
         timer: &Due,

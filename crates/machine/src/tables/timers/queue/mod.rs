@@ -1,6 +1,7 @@
 //! Selects the timers that an entry runs.
 //!
-//! If all due timers fit into one entry, they run in order of time. Otherwise applications take turns: see [`rotation`].
+//! If all due timers fit into one entry, they run in order of due time. Otherwise, applications are scheduled
+//! round-robin: see [`rotation`].
 
 mod rotation;
 
@@ -121,13 +122,14 @@ impl Machine {
         Ok(())
     }
 
-    /// Runs one entry's worth of due timers, each as a command of its application.
+    /// Runs as many due timers as fit into one entry, each as a command of its application.
     pub(crate) fn run_timers(&mut self, index: Index, _: &RunTimers, world: &mut World<'_>) -> Result<Decision, Stop> {
         let now = self.position.time;
         self.trail.clear();
         let (timers, mut rotation) = self.select_timers(&*world.txn, now)?;
         let mut has_held_rows = false;
-        // One call that exhausts its fuel can take a second, so the rest of its application waits for the next entry.
+        // A call that exhausts its fuel can take a second, so the remaining timers of the same application wait for the
+        // next entry.
         let mut exhausted = Vec::new();
         for (position, timer) in timers.iter().enumerate() {
             let (application, _) = application_of(&timer.owner);
@@ -153,7 +155,7 @@ impl Machine {
             }
         }
         if has_held_rows {
-            // An operator or a takeover may have removed the recomputation.
+            // An operator or a takeover may have removed a hold's recomputation timer, so set it again.
             self.update_holds(world)?;
         }
         self.end_commands(world);
@@ -187,8 +189,8 @@ impl Machine {
         Ok(state.get(TIMER_TABLE, &key)?.is_some())
     }
 
-    /// Records the original time of an expiry if deleting the row was postponed. Otherwise the row would appear to be live until the
-    /// next attempt, for example after a removed application is installed again.
+    /// Records the original time of an expiry if deleting the row was postponed. Otherwise the row would appear to be
+    /// live until the next attempt, for example after a removed application is installed again.
     fn keep_expired(&mut self, timer: &Due, world: &mut World<'_>) -> Result<(), Stop> {
         let key = key_of(&timer.owner, &timer.key);
         match world.txn.get(TIMER_TABLE, &key)?.and_then(|row| parts(&row.document)) {

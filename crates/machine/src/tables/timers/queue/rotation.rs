@@ -1,11 +1,14 @@
 //! Round-robin scheduling of a timer backlog.
 //!
-//! Each application has two lanes, one for its timers and one for its row expiries. A lane runs in order of time. Lanes with due
-//! timers take turns of at most one entry, so the delay of a lane depends on the number of busy lanes and not on their length.
-//! An application's timers may pass its expiries, but not the reverse: a timer can rely on a row that expires at or after its time.
+//! Each application has two queues, called *lanes*: one for its timers and one for its row expiries. The timers of a
+//! lane run in order of due time. Lanes with due timers take turns, and a turn lasts at most one entry. The delay of a
+//! lane therefore depends on the number of busy lanes and not on their length. An application's timers may run ahead of
+//! its earlier row expiries, but not the reverse, so a timer can still read a row that expires at or after the timer's
+//! due time.
 //!
-//! There is no index per lane, which would cost a write for every timer. A lane is a position in the shared time index. The
-//! positions are stored in one row while there is a backlog, so every node selects the same timers, also after a restart.
+//! There is no index per lane, because it would cost an additional write for every timer. Instead, each lane is
+//! represented by a position in the shared time index. The positions are stored in one row while there is a backlog, so
+//! every node selects the same timers, even after a restart.
 
 use bytes::Bytes;
 
@@ -19,19 +22,21 @@ pub(super) const KEY: &[u8] = &[4];
 
 // These values determine which timers an entry runs. Changing one requires a new level.
 
-/// Index keys that one entry visits to find new lanes, and again to collect timers. The millisecond in progress is completed.
+/// The maximum number of index keys that one entry visits to find new lanes. The same limit applies separately to
+/// collecting timers. When the limit is reached, the remaining keys with the current due time are still visited.
 const VISITS_PER_ENTRY: usize = 4096;
-/// Unwanted keys with the same time and owner after which a seek is cheaper than reading on.
+/// The number of consecutive skipped keys with the same time and owner after which a seek is cheaper than continuing
+/// the scan.
 const VISITS_BEFORE_SEEK: usize = 32;
 
 /// The state of the scheduler between two entries.
 ///
-/// Invariant: every timer before `scanned` belongs to one of `lanes`, and is not before that lane's `from`. Scheduling a timer
-/// preserves this, because its time is never before the current log time.
+/// Invariant: every timer before `scanned` belongs to one of `lanes`, and is not before that lane's `from`. Scheduling
+/// a timer preserves this, because its time is never before the current log time.
 #[derive(Debug, Default)]
 pub(super) struct Rotation {
     scanned: TimeMs,
-    /// In the order of their next turns.
+    /// The lanes, in the order of their next turns.
     lanes: Vec<Lane>,
 }
 record!(Rotation { scanned, lanes });
@@ -51,8 +56,9 @@ fn lane_of(owner: &[u8]) -> &[u8] {
 }
 
 impl Rotation {
-    /// Reads the stored state. Starts over if that would miss `earliest`, the first due timer: a takeover imports timers with their
-    /// original times, which can break the invariant.
+    /// Loads the stored state. Returns the initial state instead if the stored one would skip `earliest`, the first due
+    /// timer. That can happen because a takeover imports timers with their original times, which can break the
+    /// invariant.
     pub(super) fn load(state: &dyn StateRead, earliest: &Due) -> Result<Rotation, StateError> {
         let row = state.get(TIMER_TABLE, KEY)?;
         let stored = row.and_then(|row| Rotation::from_bytes(&row.document).ok());
@@ -67,7 +73,8 @@ impl Rotation {
         self.lanes.iter().find(|lane| lane.name == name)
     }
 
-    /// Returns the timers for one entry. The caller must remove them from the index or put them back before the next call.
+    /// Returns the timers for one entry. The caller must remove them from the index or put them back before the next
+    /// call.
     pub(super) fn select(&mut self, state: &dyn StateRead, now: TimeMs) -> Result<Vec<Due>, StateError> {
         let unvisited = self.find_lanes(state, now)?;
         let (mut timers, mut visits) = (Vec::new(), VISITS_PER_ENTRY);
@@ -108,7 +115,8 @@ impl Rotation {
         }
     }
 
-    /// Advances `scanned` towards `now`, and adds the lanes of the timers on the way. Returns `scanned` if its timers were not visited.
+    /// Advances `scanned` towards `now`, and adds a lane for each visited timer that has none. If the visit limit ends
+    /// the scan early, returns the new `scanned`, whose timers have not been visited yet.
     fn find_lanes(&mut self, state: &dyn StateRead, now: TimeMs) -> Result<Option<TimeMs>, StateError> {
         let (start, mut visits) = (by_time(self.scanned, b""), VISITS_PER_ENTRY);
         let rest = walk(state, start, now, &mut visits, |timer| {
@@ -132,8 +140,9 @@ enum Step {
     Stop,
 }
 
-/// Visits the time index from `start` through the time `until`. Returns the time at which to resume, if the visitor stopped or
-/// `visits` ran out. The latter takes effect between two times, so that resuming always makes progress.
+/// Visits the time index from `start` up to and including the time `until`. Returns the time at which to resume if the
+/// visitor stopped or the budget in `visits` was exhausted. The budget is checked only when the due time changes, so
+/// that resuming always makes progress.
 fn walk(
     state: &dyn StateRead,
     start: Vec<u8>,
