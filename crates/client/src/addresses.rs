@@ -110,7 +110,7 @@ impl Addresses {
         self.last_used = Some(address.to_owned());
     }
 
-    /// Returns whether the address is not known to respond and there is an alternative to it.
+    /// Returns whether `address` is not the one that last served a request, and other addresses are known.
     pub(crate) fn is_unconfirmed(&self, address: &str) -> bool {
         self.known.len() > 1 && self.last_used.as_deref() != Some(address)
     }

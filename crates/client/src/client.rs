@@ -23,7 +23,7 @@ pub struct Client {
 struct Inner {
     environment: Environment,
     options: Options,
-    /// The channel to the driver. It is bounded by `room`, because every sender holds permits for its requests.
+    /// The channel to the driver. It is bounded by `limiter`, because every sender holds permits for its requests.
     requests: mpsc::UnboundedSender<Call>,
     limiter: InFlightLimiter,
     counters: Arc<Counters>,
@@ -58,7 +58,7 @@ pub enum KeyedOutcome {
     /// The session has expired, or the cluster no longer has the result for this sequence number. Unless `in_doubt` is
     /// set, this call had no effect.
     SessionExpired {
-        /// Whether an attempt of this call got no response, and may therefore have been applied.
+        /// Whether an attempt made by this call got no response, in which case the command may have been applied.
         in_doubt: bool,
     },
 }

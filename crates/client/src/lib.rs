@@ -33,7 +33,7 @@ pub use feeds::{ChangeWatch, Events, RowChanges, Watch};
 pub use http::{Http, HttpRequest, HttpResponse, Lines, ResponseStart, RetryPolicy, escape};
 pub use options::Options;
 
-// The names of release 0.2.0.
+// Aliases for the names that release 0.2.0 exported.
 #[doc(hidden)]
 #[deprecated(note = "use the new name of this type")]
 pub use self::{KeyedOutcome as Claimed, ResponseStart as Begun, RetryPolicy as Repeat};

@@ -23,8 +23,8 @@ pub const CONNECT: Duration = Duration::from_secs(1);
 /// The time without any response after which a connection with requests in flight is considered dead. A node responds
 /// with `no_leader` much sooner.
 pub const SILENCE: Duration = Duration::from_secs(3);
-/// The time for which leader hints to a failed address are ignored, because the node that gives the hint may not have
-/// noticed the failure yet.
+/// The time for which the client ignores leader hints that point to a failed address, because the node that gives the
+/// hint may not have noticed the failure yet.
 pub const SUSPECT: Duration = Duration::from_millis(500);
 /// The maximum number of handshake redirects that are followed without a successful request in between.
 pub const HOPS_MAX: u32 = 2;
@@ -49,8 +49,8 @@ pub const BATCH_MAX: usize = 1024;
 pub const ADDRESSES_MAX: usize = 128;
 /// The longest timeout of one attempt of a read-only HTTP request.
 pub const HTTP_READ_ATTEMPT: Duration = Duration::from_secs(10);
-/// The divisor of the deadline that gives the timeout of the first attempt of a read-only HTTP request. The timeout
-/// doubles with each attempt, so a node that hangs leaves time to try others, and a slow response still arrives.
+/// The first attempt of a read-only HTTP request times out after the deadline divided by this number. The timeout
+/// doubles with each attempt, so a node that hangs leaves time to try others, and a slow response can still arrive.
 pub const HTTP_READ_SHARE: u32 = 5;
 /// The shortest timeout of the first attempt of a read-only HTTP request.
 pub const HTTP_READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use crate::distinguished_name::{common_name, organisations};
 pub const EXPIRES_SOON_DAYS: u64 = 30;
 
 /// The prefix of the URI that names a group in the certificates that Seachange issues. Groups are not stored as
-/// organizations, because these certificates can have only one of those.
+/// organizations, because these certificates can have only one organization.
 pub(crate) const GROUP_URI: &str = "urn:seachange:group:";
 /// The group of every node certificate that Seachange issues. The peer port recognizes nodes by it, and other clusters
 /// can grant it a role.
@@ -23,7 +23,8 @@ pub(crate) const NODES_GROUP: &str = "nodes";
 /// The fields of a certificate that operators and nodes use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// The most specific common name, or else the first subject alternative name: a client's principal, or a node's name.
+    /// The most specific common name, or else the first subject alternative name: a client's principal, or a node's
+    /// name.
     pub name: String,
     /// The subject's organizations, and the groups that its subject alternative names list.
     pub groups: BTreeSet<String>,

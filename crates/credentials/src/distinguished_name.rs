@@ -8,11 +8,11 @@ use x509_parser::oid_registry::{
 };
 use x509_parser::prelude::{AttributeTypeAndValue, X509Name};
 
-/// Returns the most specific common name (RFC 2818, section 3.1), or an empty string if there is none. Any other common name is
-/// a container that many subjects share, such as `Users` in Active Directory.
+/// Returns the most specific common name (RFC 2818, section 3.1), or an empty string if there is none. Any other common
+/// name is a container that many subjects share, such as `Users` in Active Directory.
 ///
-/// A name normally starts at the root of the directory, but some tools encode it in LDAP display order, with the root last. If
-/// the order is ambiguous, all common names are joined with commas, because either could be the container.
+/// A name normally starts at the root of the directory, but some tools encode it in LDAP display order, with the root
+/// last. If the order is ambiguous, all common names are joined with commas, because either could be the container.
 pub(crate) fn common_name(name: &X509Name<'_>) -> String {
     let containers = [
         OID_DOMAIN_COMPONENT,
@@ -22,8 +22,8 @@ pub(crate) fn common_name(name: &X509Name<'_>) -> String {
         OID_X509_ORGANIZATION_NAME,
         OID_X509_ORGANIZATIONAL_UNIT,
     ];
-    // Directories name a user `uid=ada,cn=users,…`. Together with any other single common name, a user id is only an
-    // annotation.
+    // LDAP directories name a user `uid=ada,cn=users,…`, where the user id is the name. If there is a single common
+    // name that is not such a container, the user id is only an annotation.
     let is_container_name = |name: String| ["users", "people"].contains(&name.to_lowercase().as_str());
     let is_nested = name.iter_common_name().count() > 1 || name.iter_common_name().map(text).any(is_container_name);
     let is_name = |oid: &Oid<'_>| *oid == OID_X509_COMMON_NAME || (is_nested && *oid == OID_USERID);
@@ -50,7 +50,8 @@ pub(crate) fn organisations(name: &X509Name<'_>) -> impl Iterator<Item = String>
     name.iter_organization().map(text)
 }
 
-/// Decodes a `DirectoryString` (RFC 5280, section 4.1.2.4). A malformed value is returned as `#` and its bytes in hexadecimal.
+/// Decodes a `DirectoryString` (RFC 5280, section 4.1.2.4). A malformed value is returned as `#` and its bytes in
+/// hexadecimal.
 fn text(attribute: &AttributeTypeAndValue<'_>) -> String {
     let bytes = attribute.as_slice();
     let decoded = match (attribute.attr_value().tag(), bytes.as_chunks(), bytes.as_chunks()) {

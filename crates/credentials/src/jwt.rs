@@ -199,8 +199,8 @@ impl Jwts {
     }
 }
 
-/// Decodes the header, which is not authenticated yet. `jsonwebtoken` parses unknown header fields into a `Value`, so input that
-/// could overflow the stack is rejected first.
+/// Decodes the header, which is not authenticated yet. `jsonwebtoken` parses unknown header fields into a `Value`, so
+/// input that could overflow the stack is rejected first.
 fn decode_header(token: &str) -> Option<Header> {
     let text = URL_SAFE_NO_PAD.decode(token.split('.').next()?).ok()?;
     if !json::is_free_of_reserved_key(&text) {
@@ -209,13 +209,15 @@ fn decode_header(token: &str) -> Option<Header> {
     jsonwebtoken::decode_header(token).ok()
 }
 
-/// Returns whether the provider marks `name`, the value of the claim `principal`, as unverified (OpenID Connect Core, section 5.1).
+/// Returns whether the provider marks `name`, the value of the claim `principal`, as unverified (OpenID Connect Core,
+/// section 5.1).
 ///
 /// A missing `…_verified` claim is accepted, because some providers never send one.
 fn is_unverified(claims: &Map<String, Value>, principal: &str, name: &str) -> bool {
     // Amazon Cognito sends the flag as a string.
     let is_denied = |flag: &str| claim(claims, flag).is_some_and(|value| *value != true && *value != "true");
-    // Providers copy the address into claims such as `preferred_username`. Only `sub` is never chosen by the user.
+    // Providers copy the email address into claims such as `preferred_username`. `sub` is the only claim that the user
+    // can never choose.
     let email = claim(claims, "email").and_then(Value::as_str);
     let is_email = principal != "sub" && email.is_some_and(|email| email.eq_ignore_ascii_case(name));
     // Microsoft Entra ID sends `xms_edov` instead of the standard claim.

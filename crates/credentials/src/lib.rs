@@ -34,7 +34,8 @@ pub use proof::Proof;
 pub use tls_reloader::{Accepted, Purpose, TlsReloader};
 pub use token::{ANY_CLUSTER, TokenText, hash};
 
-// The names of release 0.2.0. cargo-semver-checks counts a hidden item as public API only if it is also deprecated.
+// Aliases for the names that release 0.2.0 exported. cargo-semver-checks counts a hidden item as public API only if it
+// is also deprecated.
 #[doc(hidden)]
 #[deprecated(note = "renamed to `PrefixedStream`")]
 pub use prefixed_stream::PrefixedStream as Rewound;

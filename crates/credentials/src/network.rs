@@ -16,7 +16,7 @@ use crate::{Accepted, Purpose, TlsReloader};
 
 /// The time for which TLS is not attempted again with an address that did not support it.
 const PLAINTEXT_CACHE_TTL: Duration = Duration::from_secs(10);
-/// The maximum number of such addresses that are cached.
+/// The maximum number of addresses that are cached as not supporting TLS.
 const PLAINTEXT_ADDRESSES_MAX: usize = 256;
 
 /// Whether a connection may be made without TLS.

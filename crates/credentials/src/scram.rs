@@ -43,8 +43,8 @@ impl Keys {
     }
 }
 
-/// Returns a principal's salt. All of its tokens share one, because the salt is sent before the token is known.
-/// Deriving it from the name also avoids revealing which principals exist.
+/// Returns a principal's salt. All of a principal's tokens share one salt, because the salt is sent before the token is
+/// known. Deriving it from the name also avoids revealing which principals exist.
 fn salt_of(principal: &str) -> [u8; 32] {
     hash(format!("seachange scram {principal}").as_bytes())
 }

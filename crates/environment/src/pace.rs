@@ -55,8 +55,8 @@ impl Pace {
         *self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets the slowdown from `now` on: a scaled duration takes `percent` percent as long in real time. Values below
-    /// 100 are treated as 100.
+    /// Sets the slowdown from `now` on. For example, with a `percent` of 200, one scaled second lasts two real seconds.
+    /// Values below 100 are treated as 100.
     pub fn set(&self, percent: u32, now: Moment) {
         let mut rate = self.0.write().unwrap_or_else(PoisonError::into_inner);
         *rate = Rate {

@@ -1,8 +1,9 @@
 //! Parses untrusted JSON into a [`Value`].
 //!
-//! With the `raw_value` feature, which this workspace enables, the `Deserialize` implementation of [`Value`] treats an object
-//! whose first key is [`RESERVED_KEY`] as embedded JSON text. It parses that text with a new nesting limit, so a small input can
-//! overflow the stack, and the result differs from what other parsers read. This crate treats the key like any other.
+//! With the `raw_value` feature, which this workspace enables, the `Deserialize` implementation of [`Value`] treats an
+//! object whose first key is [`RESERVED_KEY`] as embedded JSON text. It parses that text with a new nesting limit, so a
+//! small input can overflow the stack, and the result differs from what other parsers read. This crate treats the key
+//! like any other.
 
 use std::fmt;
 
@@ -29,8 +30,9 @@ pub fn parse_object(text: impl AsRef<[u8]>) -> serde_json::Result<Map<String, Va
     serde_json::from_slice(text.as_ref()).map(|Object(members)| members)
 }
 
-/// Returns whether `text` is safe to pass to a library that parses it into a [`Value`]: every string is well formed, and none
-/// equals [`RESERVED_KEY`]. Checks the text, because a parsed value has lost the members with duplicate keys.
+/// Returns whether `text` is safe to pass to a library that parses it into a [`Value`]: every string is well formed,
+/// and none equals [`RESERVED_KEY`]. The check runs on the text, because parsing discards all but one of the members
+/// that share a key.
 #[must_use]
 pub fn is_free_of_reserved_key(mut text: &[u8]) -> bool {
     while let Some(start) = text.iter().position(|byte| *byte == b'"') {

@@ -61,7 +61,7 @@ macro_rules! apis {
     };
 }
 
-// Produce and SaslHandshake advertise version 0, although such requests are rejected. Without those versions,
+// Produce and SaslHandshake advertise version 0, although such requests are rejected. Unless version 0 is advertised,
 // librdkafka neither compresses nor authenticates (KAFKA-18659).
 apis! {
     0 Produce 0..=8 => ProduceResponse;

@@ -11,8 +11,8 @@ pub const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 pub const GZIP_MEMBERS_MAX: usize = 4096;
 /// The maximum size of a request from a client that has not yet authenticated.
 pub const SIGN_IN_BYTES_MAX: usize = 64 << 10;
-/// The maximum size of a batch in the log, regardless of its topic's configuration. It applies to the batch as sent, or
-/// after decompression if the batch is decoded.
+/// The maximum size of a batch in the log, regardless of its topic's configuration. The limit applies to the batch as
+/// sent, or after decompression if the batch is decoded.
 pub const BATCH_BYTES_MAX: usize = 3 << 20;
 /// The maximum size of the records in a fetch response. The first batch may exceed it.
 pub const FETCH_BYTES_MAX: usize = 8 << 20;

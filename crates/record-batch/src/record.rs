@@ -111,7 +111,7 @@ fn take_length(rest: &mut &[u8]) -> Result<usize, Error> {
     usize::try_from(take_varint(rest, 32)?).map_err(|_| INVALID_LENGTH)
 }
 
-/// Removes a varint that has at most as many bytes as an integer of `bits` bits needs.
+/// Removes a varint from the start of `rest`. Its encoding may be no longer than that of an integer of `bits` bits.
 #[inline(always)]
 fn take_varint(rest: &mut &[u8], bits: u32) -> Result<i64, Error> {
     let (mut value, mut shift) = (0_u64, 0);

@@ -43,8 +43,8 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Builds the runtime with workers for half of the processors. The applier, the log and the readers have their own
-/// threads, and waking additional idle workers would cost them more CPU time than it saves.
+/// Builds the runtime, with half as many workers as there are processors. The applier, the log and the readers have
+/// their own threads, and waking additional idle workers would take more CPU time from those threads than it saves.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     tokio::runtime::Builder::new_multi_thread()

@@ -29,7 +29,8 @@ impl Admin {
     }
 
     async fn request_health(&self, sample_seconds: Option<u64>) -> Result<HealthReport, Error> {
-        // `Http::send` would abandon an attempt before a node that waits for a member can respond.
+        // `Http::send` would time out an attempt too early, because the node may wait for an unresponsive member before
+        // it responds.
         let address = self.http.send(&HttpRequest::get("/healthz")).await?.address;
         let interval = sample_seconds.map(|seconds| Duration::from_secs(seconds.min(health::SAMPLE_SECONDS_MAX)));
         let node = self.http.at(address)?.here();

@@ -22,8 +22,8 @@ pub(super) struct LinkId(pub(super) u64);
 /// The driver's handle to an established connection. Dropping it stops the connection's tasks and closes the socket.
 pub(super) struct Link {
     pub(super) address: String,
-    /// The frames for the writer task. They are bounded by the requests in flight, because a request is sent only once
-    /// on a connection until it gets a response.
+    /// The channel to the writer task. The number of queued frames is bounded by the number of requests in flight,
+    /// because a request is not sent again on the same connection before it gets a response.
     out: mpsc::UnboundedSender<Vec<u8>>,
     /// Encoded frames that have not been passed to the writer yet.
     buffer: Vec<u8>,

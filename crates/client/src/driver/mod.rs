@@ -72,7 +72,7 @@ pub(crate) struct Driver {
     /// The current connection, and earlier ones that still have outstanding responses.
     links: BTreeMap<LinkId, Link>,
     link_next: u64,
-    /// The number of consecutive failures of the route.
+    /// The number of consecutive times that the connection for new requests has failed.
     failures: u32,
     /// The number of consecutive redirects during handshakes.
     hops: u32,

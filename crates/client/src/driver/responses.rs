@@ -132,8 +132,8 @@ impl Driver {
                 );
                 self.finish(ticket, Err(Error::OutcomeUnknown(text)));
             }
-            // Try another node for these two codes. A node without a leader has already waited for one, and a node that
-            // cannot confirm a read may be lagging.
+            // For `NoLeader` and `ReadUnconfirmed`, try another node instead of backing off. A node without a leader
+            // has already waited for one, and a node that cannot confirm a read may be lagging.
             Retry::Later if !matches!(error.code, Code::NoLeader | Code::ReadUnconfirmed) => self.delay(ticket, now),
             Retry::Later | Retry::Elsewhere => {
                 self.switch_node(id, &error, now);

@@ -41,7 +41,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
     }
 }
 
-/// Returns a clause that can follow the cause after a colon. `APP` stands for the application's name.
+/// Returns the remedy for a code, as a clause that can follow the cause after a colon. `APP` is a placeholder for the
+/// application's name.
 fn remedy(code: HealthCode) -> &'static str {
     use HealthCode as C;
     match code {

@@ -89,13 +89,14 @@ fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, 
     })
 }
 
-/// A code, and a description that follows the member's name.
+/// A health code and a description. The description is worded to follow the member's name in a sentence.
 type Diagnosis = (HealthCode, String);
 
 /// Returns the one cause that best explains a member's symptoms. If there is no such cause, returns a notice for each
 /// high latency.
 pub(super) fn findings(member: &MemberMetrics) -> Vec<HealthFinding> {
-    // The status rules report an unreachable or parked member, which explains its measurements.
+    // An unreachable or parked member is already reported by the status rules, and that condition explains its
+    // measurements.
     let diagnoses = if !member.answers {
         Vec::new()
     } else if member.reached_by_leader == Some(false) {

@@ -12,7 +12,7 @@ use crate::{Error, Http, HttpRequest, HttpResponse, Options};
 pub const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for a count of failed timers. A node stops counting after three seconds.
 const TIMERS_TIMEOUT: Duration = Duration::from_secs(4);
-/// The allowance for the responding node's own work and for the network.
+/// Additional time allowed for the responding node's own processing and for network latency.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 /// The longest sampling interval that `GET /v1/health` accepts. The request may occupy a reserved connection slot.
 pub const SAMPLE_SECONDS_MAX: u64 = 10;
@@ -24,7 +24,8 @@ pub fn response_time_max(sample_interval: Option<Duration>) -> Duration {
     baseline + MEMBER_TIMEOUT + TIMERS_TIMEOUT + RESPONSE_MARGIN
 }
 
-/// Calls `observe` for all members concurrently. With a `sample_interval`, it does so twice, with that pause in between.
+/// Calls `observe` for all members concurrently. With a `sample_interval`, it does so twice, with that pause in
+/// between.
 pub async fn observe_members<'a, F: Future<Output = MemberObservation>>(
     environment: &Environment,
     first: &'a Status,

@@ -7,7 +7,8 @@ use super::format::{duration, grouped, time, timer_count};
 use super::thresholds::{CLOCK_SKEW_MS_MAX, ELECTIONS_MAX, LAG_ENTRIES_MAX, TIMER_LAG_MS_MAX};
 use crate::wire::{ChangeRecord, ClusterOverview, HealthCode, HealthFinding, MemberHealth, MemberMetrics, Readiness};
 
-/// The seconds needed to recover each second by which log time is ahead. Until then it runs 10% slower than the clocks.
+/// The number of seconds that it takes to eliminate each second by which log time is ahead of the clocks. During that
+/// period, log time runs 10% slower than the clocks.
 const RECOVERY_FACTOR: u64 = 10;
 
 /// Returns the findings that make the cluster unhealthy. `metrics` is empty, or has one element per member.
@@ -52,7 +53,7 @@ pub(super) fn problems(
     }
     let changes = observations.changes.iter().filter(|change| !change.stage.is_final());
     findings.extend(changes.flat_map(blockers));
-    // Any other problem, such as a parked leader, is the likely cause.
+    // If there is another problem, such as a parked leader, it probably explains the missing count of failed timers.
     if findings.is_empty() && overview.failed_timers.is_none() {
         let cause = "failed timers could not be counted, because the leader did not respond in time";
         findings.push(HealthFinding::new(HealthCode::TimersUncounted, cause));

@@ -51,7 +51,8 @@ pub(super) async fn exchange(
     };
     let (end, ended) = oneshot::channel();
     environment.spawn("client-http", async move {
-        // The receiver is usually gone. Dropping a body early also causes an error here, which is harmless.
+        // The receiver has usually been dropped by now. Dropping a response body early also causes an error here, which
+        // is harmless.
         let _ = end.send(connection.await);
     });
     let exchanged = async {

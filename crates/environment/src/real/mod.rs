@@ -30,7 +30,7 @@ pub(crate) fn anywhere() -> Environment {
 }
 
 fn with_tasks(tasks: RealTasks) -> Environment {
-    // The pace is process-wide, like the clock.
+    // The scaled clock is shared by the whole process, like the real clock.
     static PACE: OnceLock<Arc<Pace>> = OnceLock::new();
     // Open the random source now, before file descriptors can run out. If this fails, its first use reports the error.
     OsRandom::source().ok();
@@ -99,8 +99,8 @@ impl Tasks for RealTasks {
     }
 }
 
-/// Stack size of a worker thread, in bytes. Applications run on these threads. A guest needs about 134 MiB, but touches
-/// very little of it unless it recurses. On a smaller stack, the host allocates a separate stack for each call.
+/// Stack size of a worker thread, in bytes. Applications run on these threads. A WASM guest needs about 134 MiB, but
+/// touches very little of it unless it recurses. On a smaller stack, the host allocates a separate stack for each call.
 const WORKER_STACK_BYTES: usize = 144 << 20;
 
 struct OsRandom;

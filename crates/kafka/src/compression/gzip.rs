@@ -1,4 +1,5 @@
-//! The subset of gzip that every Kafka consumer reads. Both Java and librdkafka use zlib, which accepts less than `flate2` does.
+//! The subset of gzip that every Kafka consumer reads. Both Java and librdkafka use zlib, which accepts less than
+//! `flate2` does.
 
 use std::io::Read;
 
@@ -14,7 +15,8 @@ const WINDOW_BYTES: usize = 32 << 10;
 const FILLER_HEADER: &[u8] = &[0, 0x00, 0x80, 0xff, 0x7f];
 static FILLER: [u8; WINDOW_BYTES] = [0xff; WINDOW_BYTES];
 
-/// Decompresses one member into `out`, which must be empty. Rejects a second member, whose records librdkafka would skip silently.
+/// Decompresses one member into `out`, which must be empty. Rejects a second member, whose records librdkafka would
+/// skip silently.
 pub(super) fn single_member(input: &mut Input<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
     // The constructor consumes the member's header.
     let decoder = GzDecoder::new(&mut *input);
@@ -31,9 +33,11 @@ pub(super) fn single_member(input: &mut Input<'_>, out: &mut Vec<u8>) -> Result<
     Ok(())
 }
 
-/// Rejects a match that refers to bytes before the start of `content`. zlib fails on such a match, whereas `flate2` copies zeros.
+/// Rejects a match that refers to bytes before the start of `content`. zlib fails on such a match, whereas `flate2`
+/// copies zeros.
 ///
-/// Only the first window can contain one. Decoding that window again after a nonzero filler changes it exactly if it does.
+/// Only the first window of output can contain such a match. This function decodes that window again, preceded by
+/// nonzero filler bytes. The output differs if and only if the window contains such a match.
 fn check_distances(blocks: &mut Input<'_>, content: &[u8]) -> Result<(), Error> {
     let window = &content[..content.len().min(WINDOW_BYTES)];
     let mut again = vec![0; WINDOW_BYTES + window.len()];

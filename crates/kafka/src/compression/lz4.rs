@@ -1,4 +1,5 @@
-//! The subset of the LZ4 frame format that every Kafka consumer reads. `lz4_flex` accepts more than Java and librdkafka do.
+//! The subset of the LZ4 frame format that every Kafka consumer reads. `lz4_flex` accepts more than Java and librdkafka
+//! do.
 
 use super::{Error, corrupt};
 
@@ -15,7 +16,8 @@ const LAST_LITERALS_MIN: usize = 5;
 /// A match starts at least this many bytes before the maximum block size.
 const MATCH_MARGIN_BYTES: usize = 12;
 
-/// Validates the structure of a frame, in time linear in its size. The decoder verifies checksums, sizes and match offsets.
+/// Validates the structure of a frame, in time linear in its size. The decoder verifies checksums, sizes and match
+/// offsets.
 pub(super) fn validate(frame: &[u8]) -> Result<(), Error> {
     let Some([flags, block_descriptor, rest @ ..]) = frame.strip_prefix(MAGIC) else {
         return Err(corrupt("it is not a standard LZ4 frame; use the LZ4 frame format"));
@@ -45,7 +47,8 @@ pub(super) fn validate(frame: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// Returns `None` if a compressed block is truncated, or has a match too close to its end for liblz4, which both consumers use.
+/// Returns `None` if a compressed block is truncated, or if it has a match so close to its end that liblz4 rejects it.
+/// The Java client and librdkafka both use liblz4.
 fn check_block_end(mut block: &[u8], block_bytes_max: usize) -> Option<()> {
     let mut position = 0;
     loop {
@@ -59,13 +62,13 @@ fn check_block_end(mut block: &[u8], block_bytes_max: usize) -> Option<()> {
         if position + MATCH_MARGIN_BYTES > block_bytes_max {
             return None;
         }
-        // A match has an offset of two bytes, and its length is stored less 4.
+        // A match has a two-byte offset. Its stored length is 4 less than its actual length.
         block = block.get(2..)?;
         position += read_length(token & 0xf, &mut block)? + 4;
     }
 }
 
-/// Reads the rest of a length that starts in one half of a token.
+/// Reads a length whose initial value, `start`, is one of the two 4-bit halves of a sequence's token byte.
 fn read_length(start: u8, block: &mut &[u8]) -> Option<usize> {
     let (mut length, mut continues) = (usize::from(start), start == 0xf);
     while continues {

@@ -1,9 +1,10 @@
 //! Decompression with limits on memory and work, for the four codecs of record batches. HTTP bodies use [`gunzip`] too.
 //!
-//! A limit on the output does not bound the work: empty gzip members and empty deflate blocks cost time and produce nothing.
+//! A limit on the output does not bound the work: empty gzip members and empty deflate blocks cost time and produce
+//! nothing.
 //!
-//! Consumers receive a batch as its producer compressed it, so a new batch must be in a form that both librdkafka and the Java client
-//! read. Stored batches are exempt, because earlier releases accepted more.
+//! Consumers receive a batch as its producer compressed it, so a new batch must be in a form that both librdkafka and
+//! the Java client read. Stored batches are exempt, because earlier releases accepted more.
 
 mod gzip;
 mod lz4;
@@ -156,7 +157,8 @@ fn read_bounded(decoder: impl Read, out: &mut Vec<u8>, bytes_max: usize) -> Resu
     check_size(out.len(), bytes_max)
 }
 
-/// Compressed bytes whose reads fail after the time limit. That stops a decoder even while it produces no output.
+/// A reader of compressed bytes that fails once the time limit has passed. This stops a decoder even while it produces
+/// no output.
 struct Input<'a> {
     rest: &'a [u8],
     until_check: usize,

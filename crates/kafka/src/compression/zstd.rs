@@ -1,4 +1,5 @@
-//! Decompression of one Zstandard frame (RFC 8878), with the checks that libzstd makes and `ruzstd` leaves to its caller.
+//! Decompression of one Zstandard frame (RFC 8878), with the checks that libzstd makes and `ruzstd` leaves to its
+//! caller.
 
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
@@ -22,8 +23,8 @@ pub(super) fn decompress(input: &mut Input<'_>, out: &mut Vec<u8>, origin: Origi
     } else {
         frame.content_size()
     };
-    // The decoder releases no output until its window is full, so a large window must be limited while it fills. Other frames are
-    // drained after each block, so that a match beyond the window fails as it does in a streaming consumer.
+    // The decoder releases no output until its window is full, so a large window must be limited while it fills. Other
+    // frames are drained after each block, so that a match beyond the window fails as it does in a streaming consumer.
     if window_bytes >= DECOMPRESSED_BYTES_MAX as u64 {
         let past_limit = BlockDecodingStrategy::UptoBytes(DECOMPRESSED_BYTES_MAX + 1);
         if !frame.decode_blocks(&mut *input, past_limit).map_err(corrupt)? {
@@ -45,7 +46,7 @@ pub(super) fn decompress(input: &mut Input<'_>, out: &mut Vec<u8>, origin: Origi
     }
 }
 
-/// Compares a drained frame with its header and checksum.
+/// Checks a fully decoded frame against its header and checksum.
 fn validate(frame: &FrameDecoder, descriptor: u8, content_bytes: usize) -> Result<(), Error> {
     if descriptor & RESERVED != 0 {
         return Err(corrupt("the zstd frame header has a reserved bit set"));

@@ -4,7 +4,8 @@ use std::io::{self, BufRead, IsTerminal};
 
 use super::output;
 
-/// Asks a yes-or-no question on the terminal. Returns `true` without asking if there is no terminal, so that scripts do not block.
+/// Asks a yes-or-no question on the terminal. Returns `true` without asking if there is no terminal, so that scripts do
+/// not block.
 pub fn prompt(question: &str) -> io::Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);

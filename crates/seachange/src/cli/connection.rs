@@ -160,8 +160,9 @@ pub enum Probe {
     HasLeader,
 }
 
-/// Interval between probes. The next constant is the minimum timeout of one probe.
+/// Interval between probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum timeout of one probe.
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
 async fn run_probe(probe: Probe, address: &str, environment: &Environment, limit: Duration) -> Result<(), String> {
@@ -294,8 +295,8 @@ pub fn explain(error: client::Error) -> CliError {
 
 /// Formats a problem with exactly one error code.
 ///
-/// If the API has no code for a rejection by the state machine, the node responds with a general code and appends the
-/// specific one to the detail. The specific code is the more useful one to show.
+/// If the state machine rejects a request with a code that the API does not define, the node responds with a general
+/// code and appends the specific one to the detail. The specific code is the more useful one to show.
 fn describe(problem: &Problem) -> String {
     let is_general = matches!(
         problem.code,
@@ -313,8 +314,8 @@ fn describe(problem: &Problem) -> String {
     }
 }
 
-/// Returns the cause of an error without the client's statement about the outcome, for callers that report the outcome
-/// themselves.
+/// Returns the cause of an error, without the client's statement of whether the request took effect. It is for callers
+/// that report that outcome themselves.
 #[must_use]
 pub fn reason(error: &client::Error) -> String {
     match error {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use environment::real::RealDisk;
 
-/// Syncs `file`, which is open at `path`, and the directories that lead to it. Does nothing for a pipe or a terminal.
+/// Syncs `file`, which is open at `path`, and its ancestor directories. Does nothing for a pipe or a terminal.
 ///
 /// # Errors
 /// The disk failed.

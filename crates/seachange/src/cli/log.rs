@@ -187,8 +187,8 @@ impl Write for Log {
 struct Queue {
     lines: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// Whether a line was dropped for lack of space. No line is accepted until the queue has drained, so that there is
-    /// a single gap and it is reported at the right position.
+    /// Whether a line was dropped because the queue was full. No further line is accepted until the queue has drained,
+    /// so that the dropped lines are consecutive and can be reported at the right position in the output.
     full: bool,
     /// Number of dropped lines that have not been reported yet.
     unreported: u64,
@@ -224,8 +224,8 @@ impl Queue {
     }
 
     fn next(&mut self) -> Option<Next> {
-        // After an overflow, the gap is reported once the earlier lines are written. After a write error, it is
-        // reported before the next line.
+        // If the queue overflowed, the dropped lines are reported after the earlier lines have been written. If a write
+        // failed, they are reported before the next line.
         if self.unreported > 0 && self.full == self.lines.is_empty() {
             self.full = false;
             return Some(Next::Gap(std::mem::take(&mut self.unreported)));
@@ -237,7 +237,8 @@ impl Queue {
     fn lost(&mut self, what: &Next) -> u64 {
         let (earlier, lost) = match what {
             Next::Line(_) => (0, 1),
-            // The line that would follow the notice would fail as well, so it is dropped without an attempt.
+            // The notice could not be written, so writing the next line would fail too. That line is dropped without an
+            // attempt.
             Next::Gap(count) => (*count, u64::from(self.take().is_some())),
         };
         self.unreported += earlier + lost;

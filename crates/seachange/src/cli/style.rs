@@ -51,8 +51,8 @@ pub fn on_stderr() -> bool {
     use_colours(chosen(), std::io::stderr().is_terminal(), &from_environment)
 }
 
-/// Returns the marker that represents the escape character in our own colour codes until [`super::output`] writes them.
-/// It is random, so that untrusted text cannot contain it.
+/// Returns the placeholder for the escape character in this program's colour codes. [`super::output`] replaces it when
+/// it writes the text. The placeholder is random, so that untrusted text cannot contain it.
 pub(crate) fn colour_mark() -> &'static str {
     static MARK: OnceLock<String> = OnceLock::new();
     MARK.get_or_init(|| format!("\u{1b}{:016x}", RandomState::new().hash_one(0)))

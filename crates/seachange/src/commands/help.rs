@@ -24,7 +24,8 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Command-line setup", &["context", "completions"]),
 ];
 
-/// Returns the definition of the command line, with the grouped help. Clap itself lists all subcommands under one heading.
+/// Returns the definition of the command line, with the grouped help. Clap itself lists all subcommands under one
+/// heading.
 pub(super) fn command() -> clap::Command {
     let command = Arguments::command();
     let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());

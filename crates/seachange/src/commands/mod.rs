@@ -344,7 +344,8 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
         let mut arguments = Arguments::from_arg_matches(&matches)?;
         let has_flag = |flag| contexts::value_of(words, flag).is_some();
         if has_flag("--certificate") && !has_flag("--token-file") {
-            // A token takes precedence over a certificate, so ignore one that was only left over in the environment.
+            // A token takes precedence over a certificate, so ignore a token that comes only from an environment
+            // variable.
             arguments.credentials.token_file = None;
             arguments.credentials.without_variable = true;
         }
@@ -389,7 +390,8 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
 }
 
 impl Command {
-    /// Returns whether the command connects to an address that `context` does not list, which must not receive its credentials.
+    /// Returns whether the command connects to an address that `context` does not list. Such an address must not
+    /// receive the context's credentials.
     fn targets_other_cluster(&self, context: &Context) -> bool {
         matches!(self, Command::Replay(replay) if replay.from.as_ref().is_some_and(|from| !context.at.contains(from)))
     }

@@ -59,7 +59,7 @@ impl Error {
     }
 }
 
-/// One run of a node, from its start until it is stopped or cannot continue.
+/// A running instance of a node. It exists from the node's start until the node is stopped or cannot continue.
 pub struct Assembled {
     node: Node,
     edge: EdgeHandle,
@@ -118,7 +118,7 @@ impl Assembled {
     }
 }
 
-/// The properties in which server binaries can differ.
+/// The capabilities of a server binary, which can differ between binaries.
 #[derive(Clone)]
 pub struct Binary {
     /// The native applications that are linked into the binary.

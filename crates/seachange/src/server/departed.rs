@@ -9,7 +9,8 @@ use environment::Disk;
 
 /// Name of the marker file that contains the time of removal, in milliseconds since the Unix epoch.
 ///
-/// The marker outlives the data. Otherwise, the next start would find an empty directory and join as a new node.
+/// The marker is kept after the data is deleted. Otherwise, the next start would find an empty directory and join as a
+/// new node.
 const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
@@ -24,7 +25,7 @@ pub enum DataState {
     Deleted,
 }
 
-/// Deletes the data in a directory if its node was removed at least `kept` ago.
+/// Deletes the data in a directory if its node was removed at least `retention` ago.
 ///
 /// # Errors
 /// A disk operation failed.

@@ -2,7 +2,8 @@
 
 use client::wire::{ExtendedManifest, Manifest};
 
-/// Returns the manifest and module of the `documents` application: first the frozen ones of level 2, then the current ones.
+/// Returns the manifest and module of the `documents` application: first the frozen ones of level 2, then the current
+/// ones.
 ///
 /// # Errors
 /// An embedded manifest is invalid.
@@ -25,7 +26,7 @@ fn documents_manifest() -> anyhow::Result<ExtendedManifest> {
     ))?)
 }
 
-/// Returns the application in the form that the client-facing servers install.
+/// Returns the `documents` application in the form that the `edge` crate needs in order to install it.
 pub(super) fn for_edge() -> Option<edge::Documents> {
     let [level_2, current] = documents().ok()?;
     let internal_commands = documents_manifest().ok()?.internal_commands;

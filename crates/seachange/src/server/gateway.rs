@@ -27,7 +27,8 @@ pub struct PollingLocator {
 }
 
 impl PollingLocator {
-    /// Finds the serving cluster through the nodes at `seeds`, and starts a task that follows it for the life of the process.
+    /// Finds the serving cluster through the nodes at `seeds`, and starts a task that follows it for the life of the
+    /// process.
     ///
     /// # Errors
     /// No node responded, or the gateway's credentials were rejected.
@@ -91,7 +92,7 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
         let status = admin.status().await?;
         let cluster = u64::from_str_radix(&status.cluster, 16)
             .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
-        // The leader comes first, because the gateway's clients have no other way to reach it.
+        // List the leader first, because the gateway's clients cannot connect to the leader directly.
         let leader = status.leader_http;
         let members = status.members.into_iter().map(|member| member.http_address);
         let others = members.filter(|address| Some(address) != leader.as_ref());

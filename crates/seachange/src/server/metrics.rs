@@ -1,5 +1,6 @@
-//! Supplies the edge with the metrics of the node, its process and its disk, and with entry timings. This code is in
-//! the binary crate because the edge and the node do not depend on each other.
+//! Supplies the client-facing servers (the `edge` crate) with the metrics of the node, its process and its disk, and
+//! with entry timings. This code is in the binary crate because the `edge` and `node` crates do not depend on each
+//! other.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use node::{Node, Observed};
 use super::config::Config;
 use crate::cli::log;
 
-/// The source of the metrics that the edge does not collect itself.
+/// The source of the metrics that the `edge` crate does not collect itself.
 struct NodeMetricsSource {
     environment: Environment,
     observed: Arc<Observed>,
@@ -25,7 +26,7 @@ struct NodeMetricsSource {
     started: Moment,
 }
 
-/// Returns the observability options for this node's edge.
+/// Returns the observability options for this node's client-facing servers.
 #[must_use]
 pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: Option<Arc<Keeper>>) -> ObserveOptions {
     let observed = node.observed();

@@ -165,7 +165,7 @@ impl Running {
             None => cluster.propose(body).await,
         };
         match decided.map_err(|error| error.to_string())? {
-            // The leader's reason recommends a flag that `serve` does not have.
+            // The leader's error message recommends a flag that `serve` does not have.
             Decision::Refused {
                 code: "members_degrade",
                 ..

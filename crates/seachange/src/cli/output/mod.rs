@@ -95,7 +95,8 @@ fn escape(text: &str, is_retained: fn(char) -> bool) -> Cow<'_, str> {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
         if let Some(after) = rest.strip_prefix(mark) {
-            // Text inside a line is escaped again when it is printed, so it must keep the marker until then.
+            // Text that is embedded in a line is escaped again when the whole line is printed, so the colour marker
+            // must be preserved until then.
             out.push_str(if is_final { "\u{1b}" } else { mark });
             rest = after;
             continue;

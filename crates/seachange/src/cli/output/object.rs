@@ -1,7 +1,7 @@
 //! Builds JSON output that contains stored documents.
 //!
-//! `serde_json::json!` parses every embedded document again. That rounds numbers, expands [`json::RESERVED_KEY`], and panics on a
-//! document that does not fit a `Value`.
+//! `serde_json::json!` parses every embedded document again. That rounds numbers, expands [`json::RESERVED_KEY`], and
+//! panics on a document that does not fit a `Value`.
 
 use std::collections::BTreeMap;
 

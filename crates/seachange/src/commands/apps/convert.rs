@@ -95,7 +95,8 @@ impl ConvertArguments {
             .map(|(first, last)| between(&first, reached.as_bytes(), &last)))
     }
 
-    /// Returns the table's first key or, with `last_of`, its last key with that prefix.
+    /// Returns the table's first key. If `last_of` is given, returns the last key that has `last_of` as its prefix
+    /// instead.
     async fn boundary_key(
         &self,
         admin: &Admin,
@@ -283,7 +284,7 @@ fn describe_progress(conversion: &ConversionRecord, fraction: f64) -> String {
     )
 }
 
-/// The minimum progress from which the total is extrapolated.
+/// The minimum converted fraction that is required to extrapolate the total number of rows.
 const PROGRESS_MIN: f64 = 0.01;
 
 #[cfg(test)]

@@ -38,8 +38,8 @@ pub async fn run(
     conclude(&report)
 }
 
-/// Rejects a plan that a dry run reports as refused, because it would block every other change to the application.
-/// Temporary conditions, such as a node that is down, do not cause a rejection.
+/// Runs a dry run, and rejects the plan if a check refuses it. Such a plan could not complete, and would block every
+/// other change to the application. Temporary conditions, such as a node that is down, do not cause a rejection.
 ///
 /// # Errors
 /// Fails if the cluster does not respond, or if a check refuses the plan.
@@ -167,7 +167,7 @@ fn check_member(member: &Member, cluster: &Status, status: Option<&Status>, link
     }
 }
 
-/// Returns the check for a member at whose address a different node responds.
+/// Returns the check result for a member whose address is being served by a different node.
 fn check_wrong_node(member: &Member, other: &Status, waits: &str) -> Check {
     let Member { name, http_address, .. } = member;
     let what = format!(

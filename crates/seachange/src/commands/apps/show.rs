@@ -187,8 +187,8 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
     text
 }
 
-/// Returns each command and payload version that the active version accepts, with the payload version that its code
-/// receives after any upcasts.
+/// Returns each command and payload version that the active version accepts, together with the payload version that the
+/// application's code receives after any upcasts.
 fn accepted_commands(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
     let mut versions = app.versions.iter();
     let Some(active) = versions.find(|version| Some(version.manifest.version) == app.in_force) else {

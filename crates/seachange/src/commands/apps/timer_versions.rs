@@ -9,7 +9,7 @@ use crate::cli::connection::explain;
 /// The name of the check in a dry run.
 pub(super) const CHECK: &str = "timer_versions";
 
-/// Returns the warning, if there is one.
+/// Returns a warning if the module's timers may run with the wrong payload version.
 pub(super) async fn check(admin: &Admin, manifest: &Manifest, module: &[u8]) -> anyhow::Result<Option<Check>> {
     if manifest.commands.iter().all(|command| command.versions == [1]) || !contains(module, TIMERS) {
         return Ok(None);

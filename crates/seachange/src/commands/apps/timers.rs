@@ -108,7 +108,8 @@ impl Selection {
         output::line(format!("failed timers of {} {done}: {count}", self.app))
     }
 
-    /// Explains an error. `not_found` suggests a newer node only if this node cannot list failed timers either.
+    /// Converts a client error to a CLI error. The remedy for `not_found` suggests a newer node, so it is omitted if
+    /// this node can list failed timers, in which case the timer's key is unknown.
     async fn explain_failure(&self, admin: &Admin, error: client::Error) -> CliError {
         let parameters = TimersParameters {
             limit: Some(1),

@@ -1,13 +1,14 @@
-//! Warnings about an application's stored rows. They need the operator's attention, but do not affect the cluster's health.
+//! Warnings about an application's stored rows. They need the operator's attention, but do not affect the cluster's
+//! health.
 
 use client::wire::ApplicationInfo;
 
 use crate::cli::output::{grouped, one_line};
 
-/// A problem that affects some rows.
+/// A problem that affects some of an application's stored rows.
 pub(in crate::commands) struct Warning {
     pub summary: String,
-    /// Some of the rows, one line each.
+    /// Examples of the affected rows, one per line.
     pub samples: Vec<String>,
 }
 

@@ -15,8 +15,8 @@ use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
 
-/// The codes that `doctor` reports for a node, each with its `cause` in the JSON output. An earlier code usually explains
-/// the later ones.
+/// The health codes that `doctor` reports for a node, each paired with the value of `cause` in the JSON output. They
+/// are in priority order: a problem earlier in the list usually explains the later ones.
 const CAUSES: [(HealthCode, &str); 8] = [
     (HealthCode::MemberUnreachable, "unreachable"),
     (HealthCode::PeerUnreachable, "unreachable"),

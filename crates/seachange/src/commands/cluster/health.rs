@@ -16,12 +16,13 @@ pub(super) async fn from_node(admin: &Admin, first: &Status, sample_seconds: Opt
         Some(_) => return None,
     };
     let report = report.inspect_err(|error| tracing::debug!(%error, "no node provides a health report"));
-    // An older node that has handed over forwards unknown routes to its successor.
+    // An older node whose cluster has handed over forwards unknown routes to the successor cluster, so the report may
+    // describe a different cluster.
     report.ok().filter(|report| report.overview.cluster == first.cluster)
 }
 
-/// Returns whether a node's report can be used without querying all members from this machine. A node does not test its
-/// own advertised address, so this function does.
+/// Returns whether a node's report can be used without querying all members from this machine. A node does not check
+/// that its own advertised address is reachable, so this function checks that too.
 pub(super) async fn is_confirmed(report: &HealthReport, first: &Status, environment: &Environment) -> bool {
     if !is_conclusive(report) {
         return false;
@@ -38,14 +39,15 @@ pub(super) async fn is_confirmed(report: &HealthReport, first: &Status, environm
     prober.observe(reporter, first).await.status.is_ok()
 }
 
-/// Returns whether a node's report covers the whole cluster. A node that is not ready, or that cannot reach a member, may
-/// itself be isolated or have an outdated member list.
+/// Returns whether a node's report covers the whole cluster. A node that is not ready, or that cannot reach a member,
+/// may itself be isolated or have an outdated member list.
 fn is_conclusive(report: &HealthReport) -> bool {
     let mut members = report.overview.members.iter();
     members.all(|member| member.reachable && (member.node != report.node || member.not_ready.is_none()))
 }
 
-/// Returns the node's report if it reaches more of the same members, and otherwise the `direct` one.
+/// Returns the report from the node if that node reached more of the same members than this machine did, and otherwise
+/// the `direct` report.
 ///
 /// If this machine reaches other members but not the reporting node, that node's advertised address is at fault, which
 /// only the `direct` report shows. If it reaches no member, it is probably outside the cluster's network.
@@ -72,7 +74,7 @@ pub(super) fn more_complete(from_node: Option<HealthReport>, direct: HealthRepor
     better.unwrap_or(direct)
 }
 
-/// Queries the members that `first` lists from this machine.
+/// Queries each member in the member list of `first`, directly from this machine.
 pub(super) async fn observe(
     admin: &Admin,
     environment: &Environment,
@@ -100,7 +102,8 @@ pub(super) async fn observe(
     observations
 }
 
-/// Formats a finding as one clause. The remedy is omitted if the cause quotes a message that has its own advice.
+/// Formats a finding as one clause. The remedy is omitted if the cause quotes an error message that already includes a
+/// remedy.
 pub(super) fn summary(finding: &HealthFinding) -> String {
     use HealthCode::{ChangeBlocked, DiskFull, IntegrityProblem, MemberNotReady, MemberParked, MemberUnreachable};
     match finding.code {
@@ -171,7 +174,8 @@ pub(super) mod tests {
         assert_eq!(more_complete(Some(second_down), third_down.clone()), third_down);
     }
 
-    /// Returns whether a healthy report of node 1 is confirmed if `responder` listens at that node's advertised address.
+    /// Returns whether a healthy report of node 1 is confirmed if `responder` listens at that node's advertised
+    /// address.
     async fn is_confirmed_by(responder: usize) -> bool {
         let mut statuses = Vec::new();
         let healthy = report(|it| statuses.extend(it.statuses().cloned()));

@@ -1,4 +1,5 @@
-//! Records when commands were acknowledged, across all clients, to compute counts and the longest gap.
+//! Records when commands were acknowledged, across all clients, in order to count the acknowledgements and find the
+//! longest interval without one.
 
 use std::time::Duration;
 

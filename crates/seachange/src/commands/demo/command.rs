@@ -117,7 +117,7 @@ impl Arguments {
     }
 }
 
-/// Prints the nodes' addresses, and example commands for the first cluster, which is the one that serves.
+/// Prints the nodes' addresses, and example commands for the first cluster, which is the one that serves clients.
 fn print_addresses(clusters: &[LocalCluster], scene: Scene) {
     output::progress("\nThe nodes keep running until you press Ctrl-C:");
     for node in clusters.iter().flat_map(LocalCluster::nodes) {

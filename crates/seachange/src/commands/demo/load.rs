@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use super::acknowledgements::Acknowledgements;
 use crate::cli::connection::client_at;
 
-/// Generates the commands of one client.
+/// A generator of the commands that one client sends.
 pub trait Script: Send + 'static {
     /// The record that is retained for each command.
     type Sent: Send + 'static;

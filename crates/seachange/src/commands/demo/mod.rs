@@ -1,5 +1,5 @@
-//! The demo: changes three-process clusters under load, and then verifies the outcome of every command from the
-//! outside.
+//! The demo: it applies changes to three-node local clusters under load, and then verifies the outcome of every command
+//! through the public API.
 
 pub mod acknowledgements;
 pub mod bench;
@@ -31,10 +31,10 @@ pub use versions::{OPENING_BALANCE, Plan, report, run, tally};
 const NODES: usize = 3;
 /// Number of concurrent clients, each with its own session.
 const CLIENTS: usize = 64;
-/// Settling time. It counts as part of a switch after the new version becomes active, and is excluded from the steady
-/// state after a restart.
+/// The time allowed for a cluster to stabilize after a disruption. After a new version becomes active, this period is
+/// measured as part of the version switch. After a node restarts, it is excluded from the steady-state measurements.
 const SETTLE: Duration = Duration::from_secs(1);
-/// Downtime of a killed leader before it is restarted.
+/// The time for which a killed leader stays down before it is restarted.
 const DOWN: Duration = Duration::from_secs(1);
 /// Time limit for the nodes to reach the same index.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);

@@ -1,5 +1,5 @@
-//! The third demo scenario: a second cluster takes over, hands back, and then takes over again, while clients set
-//! properties.
+//! The third demo scenario. While clients set properties, a second cluster takes over from the first, the first takes
+//! over again, and the second then takes over once more.
 
 use std::time::Duration;
 
@@ -104,7 +104,7 @@ impl Side {
 struct Scenario<'e> {
     environment: &'e Environment,
     load: Load<Sets>,
-    /// The time and counts at the start of the current phase.
+    /// The start time of the current phase, and the clients' error and retry counts at that time.
     from: (Moment, Counts),
     phases: Vec<Phase>,
 }

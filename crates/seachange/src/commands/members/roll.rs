@@ -120,7 +120,8 @@ impl Roll {
         }
     }
 
-    /// Returns the members to restart. They are chosen once: a node that later crashes and restarts has not run the restart command.
+    /// Returns the members to restart. The set is computed only once, because a node that later crashes and restarts
+    /// would look as if it had been restarted, although the restart command has not run for it.
     async fn pending(&self) -> anyhow::Result<BTreeSet<u64>> {
         'retry: loop {
             let mut pending = BTreeSet::new();

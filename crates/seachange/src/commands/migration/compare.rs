@@ -224,7 +224,8 @@ async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mu
     }
 }
 
-/// Rechecks the suspects while pending changes arrive, and returns the keys that still differ.
+/// Compares the rows in `suspects` repeatedly, to allow pending changes to reach the target. Returns the keys that
+/// still differ.
 async fn settle(
     ours: &Side<'_>,
     theirs: &Side<'_>,

@@ -229,7 +229,8 @@ impl Command {
             }) => {
                 let admin = cluster.admin(&environment)?.here();
                 let stopped = find_migration(&admin, id).await?;
-                // An earlier attempt may have stopped it here, and lacked the credentials to notify the other cluster.
+                // An earlier invocation may have aborted the migration in this cluster, but lacked the credentials to
+                // notify the other cluster.
                 if stopped.stage != Stage::Aborted || flags.from_token_file.is_none() {
                     admin.abort(id, None).await.map_err(explain)?;
                 }

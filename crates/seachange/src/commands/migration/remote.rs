@@ -1,7 +1,8 @@
 //! Chooses the credentials for the other side of a migration: another cluster, or etcd.
 //!
-//! A token is a bearer secret, so it is sent only to the cluster that issued it and to clusters that have taken over from that one.
-//! The decision rests on what the cluster in `--at` has recorded, never on what the other side claims.
+//! A token is a bearer secret, so it is sent only to the cluster that issued it and to clusters that have taken over
+//! from that one. The decision is based on the records of the cluster in `--at`, never on the identity that the other
+//! side claims.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,7 +72,8 @@ impl Remote {
         }
     }
 
-    /// Returns a client for the source of `start --estimate`, which sends no token to `at`. The token can therefore be the source's own.
+    /// Returns a client for the source cluster of `start --estimate`. That command sends no token to the cluster in
+    /// `at`, so the configured token may belong to the source cluster.
     pub async fn estimated_cluster(&self, at: &[String], addresses: &[String]) -> anyhow::Result<Admin> {
         if self.from_token_file.is_none()
             && let Some(token) = self.credentials.token()?
@@ -82,8 +84,9 @@ impl Remote {
         self.without_own_token(addresses)
     }
 
-    /// Returns whether the cluster in `at` is known not to have `token`. Lists that cluster's tokens without sending this one, which
-    /// succeeds if the cluster requires no credentials or the client certificate permits it.
+    /// Returns whether the cluster in `at` is known not to accept `token`. To find out, it lists that cluster's tokens
+    /// without sending `token`, which is possible if the cluster requires no credentials or if the client certificate
+    /// grants the permission.
     async fn is_foreign_to(&self, at: &[String], token: &str) -> anyhow::Result<bool> {
         let Some(token) = TokenText::read(token) else {
             return Ok(false);
@@ -100,7 +103,8 @@ impl Remote {
         Ok(list.is_ok_and(|list| list.tokens.iter().all(|known| known.id != id)))
     }
 
-    /// Returns a client for the cluster at `addresses`. Its id is known only if an earlier migration of `here` has recorded it.
+    /// Returns a client for the cluster at `addresses`. That cluster's id is known only if an earlier migration into
+    /// `here` has recorded it.
     pub async fn cluster_at(&self, here: &Admin, addresses: &[String]) -> anyhow::Result<Admin> {
         let migrations = here.migrations().await.map_err(explain)?.migrations;
         match migrations.iter().rfind(|earlier| lists_all(&earlier.from, addresses)) {
@@ -121,7 +125,7 @@ impl Remote {
         self.connect(&credentials, addresses)
     }
 
-    /// Returns a client for the cluster `id`, which a migration or takeover of the cluster `here` names.
+    /// Returns a client for the cluster `id`, whose id was recorded by a migration or takeover of the cluster `here`.
     pub async fn cluster(&self, here: &Admin, id: &str, addresses: &[String]) -> anyhow::Result<Admin> {
         if self.from_token_file.is_none()
             && let Some(token) = self.credentials.token()?
@@ -153,7 +157,7 @@ impl Remote {
         Ok(SecureNetwork::around(self.environment.clone(), tls, plaintext, None))
     }
 
-    /// Adds advice to an error that a withheld token may have caused.
+    /// Adds a remedy to an error that may have occurred because the token was not sent to the other cluster.
     pub fn advise(&self, mut error: anyhow::Error) -> anyhow::Error {
         if self.has_withheld_token.load(Ordering::Relaxed)
             && let Some(cli_error) = error.downcast_mut::<CliError>()
@@ -203,7 +207,8 @@ impl Lineage {
     fn may_send(&self, token: &str, other: &str) -> bool {
         let has = |clusters: &[String], id: &str| clusters.iter().any(|known| known == id);
         let issuer = TokenText::read(token).map(|token| format!("{:016x}", token.cluster));
-        // A JWT is not issued by a cluster. Like an inherited token, it identified the clients before the takeover too.
+        // A JWT has no issuing cluster. It is treated like a token inherited from a predecessor, because clients used
+        // it before the takeover too.
         let is_inherited = issuer.as_ref().is_none_or(|issuer| has(&self.predecessors, issuer));
         issuer.as_deref() == Some(other)
             || has(&self.successors, other)

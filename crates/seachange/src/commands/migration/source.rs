@@ -209,8 +209,8 @@ impl Uploader<'_> {
         }
     }
 
-    /// Sends a batch, and retries if its outcome is unknown. Writing rows is idempotent, but commands may not be, so
-    /// they are not retried.
+    /// Sends a batch, and retries if its outcome is unknown. Writing rows is idempotent, but commands may not be, so a
+    /// batch that is imported with commands is not retried.
     async fn send_with_retries(&self, rows: &MigrationRows) -> anyhow::Result<MigrationRowsTaken> {
         let mut tries = 0;
         loop {

@@ -222,8 +222,8 @@ pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &
     Ok(())
 }
 
-/// Waits, up to a timeout, until the previous cluster has replicated the serving cluster's writes. If it has not, the
-/// takeover itself reports what is missing.
+/// Waits, up to a timeout, until the previous cluster has replicated the serving cluster's writes. If the timeout
+/// expires, the takeover itself reports what has not been replicated.
 async fn wait_for_reverse_sync(before: &Admin, serving: &str, environment: &Environment) -> anyhow::Result<()> {
     let deadline = environment.clock.now() + REVERSE_SYNC_TIME_MAX;
     while environment.clock.now() < deadline {

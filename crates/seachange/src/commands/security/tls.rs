@@ -132,7 +132,8 @@ impl ChangeArguments {
         let admin = cluster.admin(environment)?;
         let request = TlsRequest { finalize, ..request };
         let planned = match admin.plan_tls(&request).await {
-            // A script may repeat a setting after a restore, which dropped it in 0.2.0.
+            // This is not an error, because a script may apply a setting again after a restore. In release 0.2.0, a
+            // restore dropped the setting.
             Err(client::Error::Problem(problem)) if problem.detail.contains(PlanSecurity::UNCHANGED) => {
                 return if cluster.json {
                     output::json(&serde_json::json!({"unchanged": true}))
@@ -170,7 +171,7 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
             return Ok(change);
         }
         for blocker in &change.blockers {
-            // Blockers that concern no particular member resolve themselves within moments.
+            // Blockers that are not specific to a member clear quickly without intervention, so they are not printed.
             if !is_quiet && blocker.node.is_some() && reported.insert(blocker.what.clone()) {
                 output::progress(format!("change {id} is waiting: {}", blocker.what));
             }

@@ -1,4 +1,4 @@
-//! Tracks a named consumer's offset for a reader: where to start, and when to commit.
+//! Tracks a named consumer's offset on behalf of a reader, and determines where to start reading and when to commit.
 
 use std::time::Duration;
 

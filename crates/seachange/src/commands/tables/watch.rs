@@ -67,7 +67,8 @@ impl Arguments {
         }
         let mut changes = self.changes(&admin);
         let mut next = changes.next().await;
-        // The feed is not enabled automatically when resuming, because the user must learn that changes are missing.
+        // When resuming, a disabled feed is not enabled automatically, because the user must be told that changes were
+        // missed.
         let begins = self.from.is_none() && self.cursor.is_none();
         if begins && next.as_ref().is_err_and(|error| error.code() == Code::FeedOff) {
             admin.switch_feed(&self.app, &self.table, true).await.map_err(explain)?;

@@ -5,7 +5,6 @@ mod address;
 mod file;
 #[cfg(test)]
 mod guide;
-/// Expansion of a leading `~` that the shell did not expand.
 mod jwt;
 mod kind;
 mod limits;

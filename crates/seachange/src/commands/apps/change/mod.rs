@@ -169,7 +169,7 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
 async fn all(admin: &Admin) -> anyhow::Result<Vec<AnyChange>> {
     match admin.all_changes().await {
         Ok(list) => Ok(list.changes),
-        // Such a node parses "all" as a change id, and rejects it.
+        // A node of the first release parses "all" as a change id, and rejects it.
         Err(error) if matches!(error.code(), Code::Malformed | Code::NotFound | Code::UnknownChange) => {
             let list = admin.changes().await.map_err(explain)?;
             Ok(list.changes.into_iter().map(of_application).collect())
@@ -351,11 +351,12 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
     Ok(())
 }
 
-/// Reverts a change, and warns on standard error if that may have restored partial documents which the cluster cannot find.
+/// Reverts a change. Warns on standard error if the revert may have restored incomplete documents that the cluster
+/// cannot identify.
 async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTaken, CliError> {
     let warnings = match admin.change(id).await {
         Ok(change) => splits::warnings(admin, &change).await,
-        // Only changes of applications have such a record.
+        // Only application changes have a change record, so other kinds of change produce no warnings.
         Err(error) if error.code() == Code::UnknownChange => Ok(Vec::new()),
         Err(error) => Err(error),
     };

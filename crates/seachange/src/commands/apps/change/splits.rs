@@ -1,7 +1,7 @@
 //! Warnings about table splits that the cluster cannot check for partial rows before a revert.
 //!
-//! The cluster tracks partial rows only from [`Feature::PartialRows`]. The client derives the warning from the records that every
-//! release serves, because apply cannot change at earlier levels.
+//! The cluster tracks partial rows only from [`Feature::PartialRows`]. The behavior of the state machine at earlier
+//! levels cannot be changed, so the client derives the warning from the records that every release serves.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ pub(super) async fn warnings(admin: &Admin, change: &ChangeRecord) -> Result<Vec
     Ok(splits.into_iter().map(describe).collect())
 }
 
-/// Returns the warning for a completed revert whose change could not be examined.
+/// Returns the warning to print if a change was reverted, but looking up its table splits failed.
 pub(super) fn lookup_failed(change: u64, error: &client::Error) -> String {
     format!(
         "warning: could not determine whether change {change} split a table: {error}. If it did, the revert may have restored \
@@ -53,7 +53,7 @@ fn splits<'a>(app: &'a ApplicationInfo, change: &ChangeRecord) -> BTreeMap<&'a s
     }
     let version = app.versions.iter().find(|it| it.manifest.version == change.to);
     let is_whole = |spec: &MoveSpec| spec.fields.is_empty() && spec.document.is_none() && spec.query.is_none();
-    // Copies of whole rows have no parts to lose.
+    // A table whose moves all copy whole rows is not split, so a revert cannot leave its rows incomplete.
     let is_copied =
         |table: &str| version.is_some_and(|it| it.moves.iter().all(|spec| spec.from != table || is_whole(spec)));
     targets.retain(|table, parts| parts.len() > 1 && !is_copied(table));
@@ -76,7 +76,8 @@ async fn untracked_reason(admin: &Admin, switch: u64) -> Result<Option<String>, 
     {
         return Ok((raise.index > switch).then(|| format!("the change switched before level {required} was enabled")));
     }
-    // The oldest ended changes are discarded first. If one that ended before the switch remains, so would a later level raise.
+    // The cluster discards the oldest ended changes first. If it still has a change that ended before the switch, it
+    // would also still have any level raise that came after the switch.
     let ended_earlier =
         |it: &ChangeRecord| it.stage.is_final() && it.history.last().is_some_and(|last| last.index <= switch);
     let is_tracked = admin.changes().await?.changes.iter().any(ended_earlier);

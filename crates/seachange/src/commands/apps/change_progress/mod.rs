@@ -125,7 +125,7 @@ impl Watch {
                         continue;
                     }
                     self.show_blockers(&now)?;
-                    // A rehearsal's progress does not always produce a record, so keep polling.
+                    // A rehearsal can make progress without the cluster sending a new change record, so keep polling.
                     if self.output_mode == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
                         continue;
                     }
@@ -169,7 +169,8 @@ impl Watch {
                 }
                 self.events_shown = record.history.len();
                 self.draw(record);
-                // A rehearsal produces records continuously, so its blockers would never be shown after a timeout.
+                // During a rehearsal, new records arrive continuously, so the timeout that normally shows the blockers
+                // never expires. Show them here instead.
                 if record.rehearsal.is_some() && !self.panel.is_visible() {
                     self.show_blockers(record)?;
                 }
@@ -200,7 +201,8 @@ impl Watch {
     }
 }
 
-/// Returns the error for losing contact while following a change. The change is already in the log, so it continues.
+/// Returns the error to report if the connection to the cluster is lost while following a change. The change is already
+/// in the log, so it continues without this client.
 #[must_use]
 pub fn contact_lost(change: u64, error: client::Error) -> CliError {
     let cause = reason(&error);

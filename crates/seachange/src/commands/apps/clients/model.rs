@@ -49,8 +49,8 @@ const RESERVED: [&str; 31] = [
 
 /// The input of a generator.
 ///
-/// Invariant: the names of the application, its commands and its queries are valid, and record names are unique identifiers. All
-/// other strings are arbitrary user text.
+/// Invariant: the names of the application, its commands and its queries are valid, and record names are unique
+/// identifiers. All other strings are arbitrary user text.
 pub struct Model {
     pub application: String,
     pub version: u32,
@@ -147,16 +147,17 @@ struct Records {
     names: BTreeSet<String>,
     /// The references that are currently being resolved. A recursive reference gets the type `Any`.
     followed: Vec<String>,
-    /// Records by the address of their schema in the manifest. Generating one for each use of a `$ref` takes exponential time.
+    /// The generated records, keyed by the memory address of their schema in the manifest. Without this cache, each use
+    /// of a `$ref` would generate its record again, which takes exponential time.
     generated: BTreeMap<*const Value, Generated>,
-    /// The number of types so far that [`DEPTH_MAX`] has made less precise.
+    /// The number of types so far that were truncated because their nesting exceeds [`DEPTH_MAX`].
     truncations: usize,
 }
 
 /// The record that was generated for an object schema.
 struct Generated {
     value: Type,
-    /// The depth at which it was generated, if [`DEPTH_MAX`] has made it less precise.
+    /// The depth at which the record was generated, if it contains a type that was truncated at [`DEPTH_MAX`].
     truncated_at: Option<usize>,
 }
 
@@ -241,8 +242,8 @@ impl Records {
         }
     }
 
-    /// Returns the record of an object schema. A truncated record is generated again for a shallower use, so at most
-    /// [`DEPTH_MAX`] times.
+    /// Returns the record for an object schema, reusing an earlier one if possible. A truncated record is regenerated
+    /// if its schema is used again at a smaller depth, so each schema is generated at most [`DEPTH_MAX`] times.
     fn shared_record(&mut self, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
         let address = std::ptr::from_ref(schema);
         if let Some(known) = self.generated.get(&address)

@@ -58,7 +58,8 @@ fn method(model: &Model, command: &Command, name: &str) -> String {
     )
 }
 
-/// Generates a record's class from two `TypedDict`s, because the keys of one are either all required or all optional.
+/// Generates a record's class from two `TypedDict`s, because the keys of a single `TypedDict` are either all required
+/// or all optional.
 fn dictionary(record: &Record) -> String {
     let part = |required: bool| {
         let fields = record.fields.iter().filter(|field| field.required == required);

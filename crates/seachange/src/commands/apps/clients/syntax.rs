@@ -1,6 +1,7 @@
 //! Turns user text into identifiers, string literals and comments.
 //!
-//! A manifest may come from anyone. Apart from names that the model has validated, its text reaches generated code only through here.
+//! A manifest is untrusted input. Apart from names that the model has validated, its text must reach generated code
+//! only through this module.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +73,8 @@ pub fn snake(name: &str) -> String {
     words(name).join("_")
 }
 
-/// Returns whether a character can end a line in JavaScript, or change the order in which an editor shows the code around it.
+/// Returns whether a character can end a line in JavaScript, or change the order in which an editor shows the code
+/// around it.
 fn affects_layout(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{061c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -93,8 +95,9 @@ pub fn quoted(text: &str) -> String {
 
 /// Writes `text` as a one-line comment that starts with `mark`, unless it is blank.
 ///
-/// The label keeps the text from being read as a directive (`# type:`, `// @ts-nocheck`) or as a Markdown code block, which rustdoc
-/// would run. Python also searches the first two lines of a file for `coding:`, so callers must not write comments there.
+/// The label keeps the text from being read as a directive (`# type:`, `// @ts-nocheck`) or as a Markdown code block,
+/// which rustdoc would run. Python also searches the first two lines of a file for `coding:`, so callers must not write
+/// comments there.
 pub fn comment(out: &mut String, mark: &str, text: &str) {
     let words = text.split(|letter: char| letter.is_whitespace() || affects_layout(letter));
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();

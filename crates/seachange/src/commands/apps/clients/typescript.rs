@@ -5,7 +5,8 @@ use super::syntax::{Scope, camel, comment, pascal, quoted};
 
 /// The code that every client shares: sessions, retries and errors.
 const COMMON: &str = include_str!("../../../../templates/client/common.ts");
-/// Members of the class, and methods that JavaScript calls implicitly: `await client` must not send a command named `then`.
+/// Members of the class, and methods that JavaScript calls implicitly: `await client` must not send a command named
+/// `then`.
 const RESERVED: [&str; 16] = [
     "ask",
     "bases",

@@ -50,8 +50,8 @@ impl Arguments {
     }
 }
 
-/// Applies the health rules to responses that this machine collects. `roll` and `entry skip` act on individual members, so they
-/// must not rely on another node's ability to reach them.
+/// Applies the health rules to responses that this machine collects. `roll` and `entry skip` act on individual members,
+/// so they must not rely on another node's ability to reach them.
 async fn direct_report(admin: &Admin, environment: &Environment) -> anyhow::Result<HealthReport> {
     let first = admin.status().await.map_err(explain)?;
     Ok(view::check_directly(admin, environment, first).await?.0)
@@ -70,7 +70,8 @@ pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Resul
         .collect())
 }
 
-/// Returns whether a finding makes it unsafe to stop a node. Timer problems do not, because an upgrade may be their fix.
+/// Returns whether a finding makes it unsafe to stop a node. Timer problems do not, because an upgrade may be needed to
+/// fix them.
 fn blocks_restart(finding: &HealthFinding) -> bool {
     use HealthCode::{TimersFailed, TimersLate, TimersUncounted};
     finding.severity != HealthSeverity::Info && !matches!(finding.code, TimersLate | TimersFailed | TimersUncounted)

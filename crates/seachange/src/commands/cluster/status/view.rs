@@ -69,7 +69,8 @@ pub(super) struct ApplicationView {
     pub active: Option<u32>,
     /// The change that can still be reverted, if any.
     pub reversible: Option<u64>,
-    /// Problems with its rows. They are not among the cluster's problems, which would block `roll`.
+    /// Problems with the application's rows. They are not listed among the cluster's problems, because those block
+    /// `roll`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -91,13 +92,15 @@ impl Listings {
 }
 
 impl View {
-    /// Renders a node's health report. If there is no conclusive one, applies the same rules on this machine.
+    /// Builds the view from a node's health report. If no node provides a conclusive report, applies the same health
+    /// rules on this machine.
     ///
     /// # Errors
     /// No node responded.
     pub async fn gather(admin: &Admin, environment: &Environment) -> anyhow::Result<View> {
         let first = admin.status().await.map_err(explain)?;
-        // A node does not test its forwarding, because that would send the caller's credentials to another cluster.
+        // A node does not test whether it can forward requests to the successor cluster, because the test would send
+        // the caller's credentials to another cluster.
         let from_node = health::from_node(admin, &first, None).await;
         let from_node = from_node.filter(|report| report.overview.served_at.is_empty());
         let (report, listings) = match from_node {

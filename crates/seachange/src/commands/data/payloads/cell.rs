@@ -149,14 +149,14 @@ fn parse_bool(cell: &str) -> Option<bool> {
 }
 
 /// Returns the cell if it is a valid JSON number. A cell with leading zeros, or an integer that does not fit in 64
-/// bits, is treated as an identifier instead.
+/// bits, is treated as an identifier rather than a number.
 fn number(cell: &str) -> Option<&str> {
     let number: serde_json::Number = serde_json::from_str(cell).ok()?;
     let has_all_digits = number.is_i64() || number.is_u64() || cell.contains(['.', 'e', 'E']) || cell == "-0";
     has_all_digits.then_some(cell)
 }
 
-/// Strips an all-zero fraction. pandas writes the integers of a column with missing values as `66.0`.
+/// Strips an all-zero fraction. pandas writes integers as `66.0` if their column has missing values.
 fn strip_zero_fraction(number: &str) -> &str {
     match number.split_once('.') {
         Some(("-0", zeros)) if zeros.bytes().all(|byte| byte == b'0') => "0",

@@ -15,8 +15,8 @@ pub(super) struct Text<R> {
     from: R,
     /// The read buffer.
     ///
-    /// Invariant: `given <= good <= piece.len()`. The bytes before `good` are valid text. The rest is an incomplete
-    /// character or invalid data.
+    /// Invariant: `consumed <= valid <= buffer.len()`. The bytes before `valid` are valid text. The rest is an
+    /// incomplete character or invalid data.
     buffer: Vec<u8>,
     consumed: usize,
     valid: usize,

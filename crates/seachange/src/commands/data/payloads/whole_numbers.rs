@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
-/// Rewrites numbers such as `66.0` as integers, so that integer fields accept them. pandas writes the integers of a
-/// column with missing values that way.
+/// Rewrites numbers such as `66.0` as integers, so that integer fields accept them. pandas writes integers in that form
+/// if their column has missing values.
 ///
 /// Top-level fields whose JSON-quoted names are in `floats` are left unchanged.
 pub(super) fn whole_numbers(json: Vec<u8>, floats: &BTreeSet<Vec<u8>>) -> Vec<u8> {

@@ -13,8 +13,8 @@ use super::selection::Selection;
 use crate::cli::exit::CliError;
 use crate::commands::data::payloads::{Payload, Payloads, ReadOptions, Unreadable};
 
-/// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected as a
-/// whole. Sending them takes much longer than validating them.
+/// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected before
+/// any of it is applied. Validating these bytes takes much less time than sending them.
 const CHECKED_BYTES: u64 = 64 << 20;
 /// Maximum number of payloads in one batch. `BATCH_BYTES` limits their total size.
 const BATCH: usize = 64;

@@ -60,7 +60,7 @@ impl Load {
         for number in 0..connections {
             let client = Arc::new(client_at(addresses, environment)?);
             let (done, end) = oneshot::channel();
-            // The first connections take the remainder.
+            // If the commands cannot be divided evenly, each of the first connections gets one more.
             let in_flight = plan.in_flight / connections + u32::from(number < plan.in_flight % connections);
             let sender = Sender {
                 client: client.clone(),

@@ -11,7 +11,7 @@ use super::node;
 const DAYS: u32 = 2;
 
 /// Creates a CA in `directory`, and one certificate that is valid for all `nodes` nodes. Returns the flags for the
-/// nodes, and an environment for clients that only use TLS.
+/// nodes, and an environment in which clients connect only with TLS.
 ///
 /// # Errors
 /// The files could not be written.

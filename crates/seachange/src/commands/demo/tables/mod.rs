@@ -1,5 +1,5 @@
 //! The second demo scenario: properties move into a separate table while clients set them. The upgrade is applied,
-//! reverted, applied again and finalized, and the leader is killed along the way.
+//! reverted, applied again and finalized, and the leader is killed during the scenario.
 
 pub mod report;
 pub(super) mod sets;
@@ -165,7 +165,7 @@ async fn verify_rows(
     Ok(expected.conclude())
 }
 
-/// One phase of a scenario, with the time and counts at its start and end.
+/// One phase of a scenario, with the time and the clients' error and retry counts at its start and at its end.
 pub(super) struct Phase {
     pub what: &'static str,
     pub from: (Moment, Counts),
@@ -191,7 +191,7 @@ struct Scenario<'e> {
     plan: Plan,
     environment: &'e Environment,
     load: Load<Sets>,
-    /// The time and counts at the start of the current phase.
+    /// The start time of the current phase, and the clients' error and retry counts at that time.
     from: (Moment, Counts),
     phases: Vec<Phase>,
     moved: Vec<MovedReport>,
@@ -266,8 +266,8 @@ impl Scenario<'_> {
         Ok(change)
     }
 
-    /// Waits until the change's version is active, and then for the settling time. Records the move, and returns the
-    /// formatted number of rows moved.
+    /// Waits until the change's version is active, and then for `SETTLE`. Records the duration and rate of the table
+    /// move, and returns the number of moved rows, formatted for display.
     async fn wait_for_move(&mut self, admin: &Admin, change: u64, since: Moment) -> anyhow::Result<String> {
         switched(admin, change, self.environment).await?;
         let took = self.environment.clock.now() - since;

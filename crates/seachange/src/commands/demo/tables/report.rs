@@ -14,7 +14,7 @@ pub struct Report {
     pub acknowledged: u64,
     /// Number of resources that are missing, or that lack an acknowledged write.
     pub lost: u64,
-    /// Number of resources that were written more often than requested.
+    /// Number of resources that received more writes than the clients sent.
     pub doubled: u64,
     /// Number of rows that belong to no imported resource.
     pub invented: u64,
@@ -61,7 +61,7 @@ pub struct PhaseReport {
 }
 
 impl Report {
-    /// Stores the findings of the tally, and sets `ok`.
+    /// Stores the discrepancies that the verification found, and sets `ok`.
     pub fn conclude(&mut self, findings: Findings) {
         (self.lost, self.doubled, self.invented) = (findings.lost, findings.doubled, findings.invented);
         self.ok = self.problems().is_empty();

@@ -1,10 +1,11 @@
-//! The load script that sets properties of resources.
+//! The command generator that sets properties of resources.
 
 use super::tally::{Set, property_of};
 use crate::commands::demo::load::{End, NextCommand, Random, Script};
 use crate::commands::demo::resources::{SetProperty, resource_id};
 
-/// The script of one client. Each command sets the client's own property of a random resource to the command's number.
+/// The command generator of one client. Each command picks a random resource, and sets this client's property on it to
+/// the command's number.
 pub struct Sets {
     client: usize,
     resources: u32,

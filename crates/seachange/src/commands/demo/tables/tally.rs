@@ -1,12 +1,12 @@
-//! Verifies every property write from the outside, by comparing the outcomes that the clients received with the stored
-//! rows.
+//! Verifies every property write from the clients' point of view, by comparing the outcomes that they received with the
+//! stored rows.
 
 use std::collections::HashMap;
 
 use crate::commands::demo::load::End;
 use crate::commands::demo::resources::{Properties, Resource};
 
-/// One `set` command. Each client sets its own property to the number of the command.
+/// One `set` command. Each client writes only its own property, and uses the number of the command as the value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Set {
     /// The number of the resource.
@@ -26,7 +26,7 @@ pub fn property_of(client: usize) -> String {
 pub struct Findings {
     /// Number of resources that are missing, or that lack an acknowledged write.
     pub lost: u64,
-    /// Number of resources that were written more often than requested.
+    /// Number of resources that received more writes than the clients sent.
     pub doubled: u64,
     /// Number of rows that belong to no imported resource.
     pub invented: u64,
@@ -37,14 +37,15 @@ pub struct Findings {
 struct WriteCounts {
     acknowledged: u32,
     unknown: u32,
-    /// Number of the two tables in which the resource was found.
+    /// The number of tables, out of two, in which the resource was found.
     found: u8,
 }
 
 /// The expected contents of the tables.
 pub struct Expected {
     resources: Vec<WriteCounts>,
-    /// By resource and client: the last acknowledged value, and later values whose outcome is unknown.
+    /// The values that a property may have, keyed by resource and client: the last acknowledged value, and any later
+    /// values whose write has an unknown outcome.
     values: HashMap<(u32, usize), Values>,
     findings: Findings,
 }

@@ -1,5 +1,5 @@
-//! The first demo scenario: many clients send transfers during a rehearsal, a version switch, a leader kill, and the
-//! automatic revert of a broken version.
+//! The first demo scenario. Many clients send transfers while a new version is rehearsed and activated, the leader is
+//! killed, and a broken version is deployed and automatically reverted.
 
 pub mod report;
 pub mod tally;
@@ -29,7 +29,7 @@ use transfers::Transfers;
 
 /// Number of concurrent `open` commands.
 const OPEN_CONCURRENCY: usize = 512;
-/// Opening balance of each account, in cents. It is too large for the transfers to exhaust.
+/// Opening balance of each account, in cents. It is large enough that the transfers cannot exhaust it.
 pub const OPENING_BALANCE: i64 = 10_000_000;
 /// Minimum number of commands on which the new version is rehearsed.
 const REHEARSED: u64 = 1_000;
@@ -172,8 +172,8 @@ async fn open_accounts(
         .await
 }
 
-/// Runs the scenario's events while the transfers continue: the switch, the kill and restart of the leader, and the
-/// automatic revert. Steady-state periods separate them.
+/// Runs the phases of the scenario while the transfers continue: it switches to the new version, kills and restarts the
+/// leader, and deploys the broken version, which is reverted automatically. Steady-state periods separate the phases.
 async fn timeline(
     cluster: &mut LocalCluster,
     load: &Load<Transfers>,

@@ -24,13 +24,13 @@ pub struct Report {
     pub rehearsal: RehearsalReport,
     /// Results for the version switch.
     pub switch: SwitchReport,
-    /// Results for the leader kill.
+    /// Results for the phase in which the leader is killed and restarted.
     pub kill: KillReport,
     /// Results for the conversion of rows to the new shape.
     pub conversion: ConversionReport,
     /// Results for the switch to the broken version and its revert.
     pub revert: RevertReport,
-    /// Results for the steady state.
+    /// Results for the steady-state periods between the other phases.
     pub steady: SteadyReport,
     /// The sum of all balances.
     pub balance_sum: BalanceSum,
@@ -38,7 +38,7 @@ pub struct Report {
     pub digests_equal: bool,
     /// Number of transfers in the stream that were never sent, were altered, or were reported as not applied.
     pub invented: u64,
-    /// Number of transfers with the wrong version's fee.
+    /// Number of transfers whose fee does not match the version that was active when they were applied.
     pub wrong_fee: u64,
     /// Number of accounts whose balance does not match the events.
     pub wrong_balances: u64,
@@ -83,7 +83,7 @@ pub struct SwitchReport {
     pub retried: u64,
 }
 
-/// Results for the leader kill.
+/// Results for the phase in which the leader is killed and restarted.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct KillReport {
     /// Longest interval without an acknowledgement, in milliseconds.
@@ -122,7 +122,7 @@ pub struct RevertReport {
     pub retried: u64,
 }
 
-/// Results for the steady state.
+/// Results for the steady-state periods between the other phases.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct SteadyReport {
     /// Longest interval without an acknowledgement, in milliseconds.
@@ -152,7 +152,7 @@ pub fn per_second(count: u64, elapsed: Duration) -> u64 {
 }
 
 impl Report {
-    /// Adds the findings of the tally, and sets `ok`.
+    /// Stores the discrepancies that the verification found, and sets `ok`.
     pub fn conclude(&mut self, findings: &Findings) {
         self.lost += findings.lost;
         self.doubled += findings.doubled;
@@ -285,7 +285,7 @@ impl Report {
         ])
     }
 
-    /// Formats the latency gaps, errors and retries of each phase.
+    /// Formats each phase's longest interval without an acknowledgement, and its error and retry counts.
     fn phases_table(&self) -> String {
         let gap = |ms: f64| format!("{ms:.1} ms");
         columns(&[

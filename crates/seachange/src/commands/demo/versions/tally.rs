@@ -1,5 +1,5 @@
-//! Verifies every transfer from the outside, by comparing the outcomes that the clients received with the event stream
-//! and the accounts. It does not rely on the nodes' own checks.
+//! Verifies every transfer from the clients' point of view, by comparing the outcomes that they received with the event
+//! stream and the accounts. It does not rely on the nodes' own checks.
 
 use std::collections::BTreeMap;
 

@@ -10,14 +10,15 @@ use super::tally::Transfer;
 use crate::commands::demo::acknowledgements::Window;
 use crate::commands::demo::load::{Counts, End, Sent};
 
-/// A point in time, with the clients' cumulative counts.
+/// A point in time, with the clients' cumulative error and retry counts at that time.
 #[derive(Debug, Clone, Copy)]
 struct Mark {
     at: Moment,
     counts: Counts,
 }
 
-/// The marks of a run, in order. A mark that has not been set yet equals `start`.
+/// The times at which the phases of a run began and ended, in chronological order. A [`Mark`] that has not been
+/// recorded yet equals `start`.
 #[derive(Debug)]
 pub struct Timeline {
     start: Mark,
@@ -103,7 +104,7 @@ impl Timeline {
         self.switch_requested = Mark { at, counts };
     }
 
-    /// Marks the end of the settling time after the switch.
+    /// Marks the end of the stabilization period that follows the switch.
     pub fn mark_switch_end(&mut self, at: Moment, counts: Counts) {
         self.switch_end = Mark { at, counts };
     }
@@ -133,7 +134,7 @@ impl Timeline {
         self.broken_requested = Mark { at, counts };
     }
 
-    /// Marks the end of the settling time after the revert.
+    /// Marks the end of the stabilization period that follows the revert.
     pub fn mark_broken_end(&mut self, at: Moment, counts: Counts) {
         self.broken_end = Mark { at, counts };
     }

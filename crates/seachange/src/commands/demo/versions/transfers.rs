@@ -1,4 +1,4 @@
-//! The load script that sends transfers between accounts.
+//! The command generator that sends transfers between accounts.
 
 use super::tally::Transfer;
 use crate::commands::demo::ledger::{TransferCommand, account_id, transfer_id};
@@ -7,7 +7,7 @@ use crate::commands::demo::load::{End, NextCommand, Random, Script};
 /// Maximum amount of one transfer, in cents.
 const AMOUNT_MAX: u32 = 100;
 
-/// The script of one client.
+/// The command generator of one client.
 pub struct Transfers {
     client: usize,
     accounts: u32,

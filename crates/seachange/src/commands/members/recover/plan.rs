@@ -18,7 +18,7 @@ pub struct Plan {
     pub destroyed: BTreeMap<u64, String>,
     /// The last entry that any survivor knew to be committed.
     pub committed: u64,
-    /// Whether commands may have been acknowledged that no survivor has.
+    /// Whether the cluster may have acknowledged commands that are missing from every survivor's log.
     pub may_lose: bool,
     /// The operator's reason for the recovery.
     pub reason: String,

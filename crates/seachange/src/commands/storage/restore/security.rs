@@ -3,7 +3,8 @@
 use machine::{Catalog, Security};
 use node::RestoreOptions;
 
-/// Returns one warning for each setting of the `old` cluster that the restore drops, with the command that reinstates it.
+/// Returns one warning for each setting of the `old` cluster that the restore drops, with the command that reinstates
+/// it.
 pub fn warnings(old: &Catalog, options: RestoreOptions<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     if options.reset_tls {

@@ -30,7 +30,7 @@ impl Staging {
         };
         store::durable::create_dir_all(disk, &staging.path)
             .with_context(|| format!("cannot create {}", staging.path.display()))?;
-        // Copying the source would copy the copy, without end.
+        // If the destination were inside the source, the copy would include itself and never finish.
         if super::survivor::is_data_directory(from) && data.canonicalize()?.starts_with(from.canonicalize()?) {
             return Err(refused(data, "is inside the directory to restore from").into());
         }
@@ -59,7 +59,8 @@ fn refused(data: &Path, reason: &str) -> CliError {
 impl Drop for Staging {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.path);
-        // This succeeds only if the restore failed before it wrote anything.
+        // Removal succeeds only if the directory is empty, which means that the restore failed before it wrote
+        // anything.
         let _ = self.created.as_ref().map(fs::remove_dir);
     }
 }
