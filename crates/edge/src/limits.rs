@@ -77,9 +77,10 @@ pub const SCHEMA_DEPTH_MAX: usize = 64;
 pub const BULK_WRITES_MAX: usize = 5000;
 /// The maximum length of a document's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
-/// The earliest expiry time of a document: 1973 in milliseconds, but the year 5138 in seconds.
+/// The earliest accepted expiry time of a document, in milliseconds since the Unix epoch. It is in 1973. Read as
+/// seconds it is in the year 5138, so a time that was given in seconds by mistake is rejected.
 pub const EXPIRES_AT_MS_MIN: u64 = 100_000_000_000;
-/// The maximum size of the rows that one request sends.
+/// The maximum size of a request body that contains rows for a migration.
 pub const ROWS_BODY_BYTES_MAX: usize = 3 << 20;
 /// The number of bytes beyond a body's limit that are still read and discarded, so that the client receives the error
 /// response.
@@ -113,8 +114,8 @@ pub const READY_LAG_MAX: u64 = client::health::thresholds::LAG_ENTRIES_MAX;
 /// The timeout for confirming, in a readiness check, that the node reaches a leader with a quorum. It is shorter than
 /// the one-second timeout of a Kubernetes probe.
 pub const READY_TIME_MAX: Duration = Duration::from_millis(800);
-/// The maximum time to wait for a former leader's response to a non-retryable write once another node leads. A leader
-/// that transferred leadership still responds, and one that hangs does not.
+/// The maximum time to wait for a former leader's response to a non-retryable write after another node has become
+/// leader. A leader that transferred leadership still responds, but a hung leader does not.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(1);
 /// The chunk size of a blob.
 pub const CHUNK_BYTES: usize = 512 << 10;
@@ -176,8 +177,8 @@ pub const DENIED_ATTEMPTS_MAX: usize = 1000;
 /// The maximum number of unauthorized requests per principal and hour that a node writes to the log for the audit
 /// stream.
 pub const REFUSALS_LOGGED_MAX: u32 = 60;
-/// If credentials are required, one host's unauthenticated connections may use at most 1/N of all connection slots.
-/// This is N.
+/// If credentials are required, one host's unauthenticated connections may use at most the total number of connection
+/// slots divided by this value.
 pub const UNAUTHENTICATED_SLOTS_DIVISOR: u32 = 4;
 /// The maximum number of principals and hosts whose quota usage is tracked. Beyond it, those that use no quota are
 /// evicted.

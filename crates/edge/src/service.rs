@@ -59,8 +59,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestContext {
 impl RequestContext {
     fn of(parts: &Parts) -> RequestContext {
         let mut inherited = Forward::new(parts, Bytes::new());
-        // A sequence number identifies one command, and a trace has the stages of one entry. A request can make several
-        // calls, so they inherit neither.
+        // A sequence number identifies one command, and a trace has the stages of one entry. One request can make
+        // several calls, so a call inherits neither the sequence number nor the trace.
         inherited.headers.remove(SESSION_HEADER);
         inherited.headers.remove(SEQUENCE_HEADER);
         inherited.trace = None;
@@ -188,7 +188,8 @@ impl<T: Serialize> IntoResponse for Written<T> {
         match self {
             Written::Applied(index, value) => write_response(index, value),
             Written::Unchanged(value) => Json(value).into_response(),
-            // Relay it without decoding, to retain the leader's headers and the fields of a later release.
+            // Relay the response without decoding it, to retain the leader's headers and any fields that a later
+            // release added.
             Written::Forwarded(response) => response,
         }
     }

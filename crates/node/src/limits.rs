@@ -19,25 +19,26 @@ pub const PEER_HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for connecting to a peer.
 pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without a response after which a second connection to the peer is tried, because the first may have failed
-/// silently. It doubles each time that the new connection is also silent.
+/// silently. The time doubles whenever the new connection also receives no response.
 pub const PEER_SILENCE: Duration = Duration::from_millis(200);
 /// Upper bound for the doubling of [`PEER_SILENCE`].
 pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Time that a call waits for the new connection before it uses the silent one.
+/// Time that a call waits for a replacement connection before it falls back to the unresponsive one.
 pub const PEER_RENEWAL: Duration = Duration::from_millis(20);
 /// Delay before a second, parallel connection attempt. The OS retransmits a lost SYN only after one second.
 pub const PEER_CONNECT_RETRY: Duration = Duration::from_millis(200);
 /// Time that a follower may take to sync entries before its connection is reestablished.
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that a vote waits for earlier log writes. After it the node stops.
+/// Maximum time that saving a Raft vote waits for earlier log writes. If the wait times out, the node stops.
 pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
 /// Timeout for peer calls other than Raft's.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Timeout for a command that is forwarded to the leader. It is long because the original caller has its own timeout.
+/// Timeout for a command that is forwarded to the leader. The timeout is long because the original caller has its own
+/// timeout.
 pub const PEER_SUBMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Size of a forwarded batch's replies at which no more replies are added to a frame.
+/// Maximum size of a forwarded batch's replies in one frame. The last reply may exceed it.
 pub const BATCH_PART_BYTES: usize = 1 << 20;
 /// Maximum number of concurrent batches forwarded by other nodes.
 pub const BATCHES_MAX: usize = 256;
@@ -131,8 +132,8 @@ pub const FILL_PAUSE_FACTOR: u32 = 1;
 pub const CONVERSION_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of migrated rows in one entry.
 pub const ARRIVAL_ROWS: usize = 1000;
-/// Maximum number of migrated rows in one entry if the application accepts no commands yet, so that no client waits
-/// behind the entry.
+/// Maximum number of migrated rows in one entry if the application accepts no commands yet. The limit is higher than
+/// [`ARRIVAL_ROWS`] because a large entry then delays none of its clients.
 pub const ARRIVAL_ROWS_UNSERVED: usize = 4000;
 /// Size of the migrated rows at which an entry is full. The last row may exceed it.
 pub const ARRIVAL_BYTES: usize = 1 << 20;
@@ -143,7 +144,8 @@ pub const MIGRATION_FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which the source of a takeover may be unresponsive before the takeover is aborted. Once the source is
 /// fenced, requests are retried indefinitely.
 pub const TAKEOVER_SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Maximum replication lag at which the source is fenced. A tenth of the time already waited is added to it.
+/// Maximum replication lag at which a takeover fences the source cluster. The limit grows by a tenth of the time that
+/// the takeover has already waited.
 pub const TAKEOVER_LAG: Duration = Duration::from_millis(200);
 /// Maximum time that a takeover waits for the lag to become small enough.
 pub const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(600);
@@ -156,9 +158,9 @@ pub const MIGRATION_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Poll interval of background tasks, in addition to wake-ups when the applied state changes.
 pub const EXECUTOR_INTERVAL: Duration = Duration::from_millis(200);
 /// Time for which every member must support the next level before the leader raises it. During this time, an operator
-/// can downgrade without holding the level.
+/// can downgrade a node without first placing a hold on the level.
 pub const RAISE_LEVEL_AFTER: Duration = Duration::from_secs(600);
-/// Time that a starting node waits for the other members to report the last entry that they know it stored.
+/// Time that a starting node waits for the other members to report the last entry that it is known to have stored.
 pub const STALE_COPY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time to wait for the members to confirm that they support a level before it is raised.
 pub const LEVEL_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -166,7 +168,7 @@ pub const LEVEL_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 pub const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// Interval between polls of the other members' clocks.
 pub const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between samples of a node's own slowness.
+/// Interval at which a node samples its own scheduling delay and log sync time.
 pub const FITNESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a direct client command after which the leader asks the other members whether its client port is
 /// reachable.
@@ -195,12 +197,14 @@ pub const PROMOTE_LAG_MAX: u64 = 64;
 
 /// Default size of the applied entries that triggers a snapshot.
 pub const SNAPSHOT_LOG_BYTES: u64 = 256 << 20;
-/// Snapshot size from which the snapshot interval is at least half of the snapshot's size.
+/// Size at which a snapshot counts as large. After a large snapshot, the next one is not due until the log has grown by
+/// at least half of that snapshot's size.
 pub const SNAPSHOT_LARGE_BYTES: u64 = 64 << 20;
 /// Default number of entries retained in the log before the newest snapshot. A node that lags by fewer entries catches
 /// up without a snapshot.
 pub const LOG_KEEP_ENTRIES: u64 = 10_000;
-/// Lower bound of the byte limit on those entries. It equals the smallest log segment, the unit in which space is freed.
+/// Minimum value of the size limit for the entries retained before the newest snapshot. It equals the size of the
+/// smallest log segment, because space is freed in whole segments.
 pub const LOG_KEEP_BYTES_MIN: u64 = 8 << 20;
 /// Default size limit for the data retained for replay: the snapshot from before a change, and the log after it.
 pub const REPLAY_KEEP_BYTES: u64 = 1 << 30;
@@ -245,11 +249,11 @@ pub const RECORDING_BYTES_MAX: usize = 64 << 20;
 /// Buffer size with which replay copies a node's state files in order to read its checkpoint.
 pub const REPLAY_COPY_BYTES: usize = 1 << 20;
 
-/// Maximum size of one page of entries in a copy.
+/// Maximum size of one page of entries when a client copies the log for offline replay.
 pub const COPY_PAGE_BYTES: usize = 1 << 20;
-/// Maximum number of entries in one page of a copy.
+/// Maximum number of entries in one page when a client copies the log for offline replay.
 pub const COPY_PAGE_ENTRIES: u64 = 4096;
-/// Idle time after which a copy expires.
+/// Time without a request after which a copy for offline replay expires.
 pub const COPY_IDLE: Duration = Duration::from_secs(30);
 /// Minimum interval between a node's readiness reports for a planned TLS change.
 pub const SECURITY_REPORT_INTERVAL: Duration = Duration::from_secs(5);

@@ -7,7 +7,8 @@ use serde_json::Value;
 use crate::codes::ApiError;
 use crate::limits::MANIFEST_DEPTH_MAX;
 
-/// Rejects a command schema or `config` value that is too deep, unless the application already has one as deep under that name.
+/// Rejects a command schema or `config` value that is nested too deeply, unless the application already has an equally
+/// deep value under the same name.
 pub(crate) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiError> {
     let contracts = catalog.contracts.get(&manifest.application);
     let stored_depth = |find: &dyn Fn(&Contract) -> Option<Value>| {

@@ -77,7 +77,7 @@ pub(super) async fn show(
         return Err(codes::from_read_error(&machine::ReadError::UnknownApplication(name)));
     };
     let mut app = info(&catalog, &name, application);
-    // Not `UrlQuery`: released versions of this route ignore unknown parameters.
+    // Do not use `UrlQuery`, which rejects unknown parameters. Released versions of this route ignore them.
     if let Some(version) = parameter_bytes(&uri, "version") {
         let version = std::str::from_utf8(&version).ok().and_then(|text| text.parse().ok());
         let version = version.ok_or_else(|| ApiError::malformed("`version` must be a version number"))?;

@@ -100,7 +100,8 @@ pub(crate) async fn read_field(
     };
     let document = json::parse(&result.row.document).ok();
     let found = document.as_ref().and_then(|document| document.pointer(&pointer));
-    // The rest of a collection's row is JSON that a user wrote, and can name any file.
+    // In a collection, accept only `DOCUMENT_FILE`. The rest of the row is user-written JSON, which could reference any
+    // file.
     let found = found.filter(|_| pointer == DOCUMENT_FILE || !api.cluster.catalog().is_builtin_documents(&application));
     let Some(blob) = found.and_then(|found| Blob::deserialize(found).ok()) else {
         let detail = format!("the field {field:?} of the row's document does not reference a blob");

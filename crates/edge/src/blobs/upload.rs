@@ -14,7 +14,7 @@ use crate::routing::forward::Forward;
 use crate::routing::router::PendingWrite;
 use crate::service::RequestContext;
 
-/// A request body in memory, with the reference that it has once it is stored.
+/// A request body in memory, with the blob reference that identifies it once it is stored.
 pub(crate) struct Upload {
     pub blob: Blob,
     bytes: Bytes,
@@ -94,8 +94,9 @@ async fn repeatable_id(api: &Api, key: IdempotencyKey, request: &Forward) -> Res
 
 /// Rejects an upload in another principal's session before any chunk is stored.
 ///
-/// Only apply knows who owns a session. It checks the owner first, and never runs a command with sequence 0. If this probe
-/// gets no reply, the write that follows the upload is still rejected.
+/// Only apply knows who owns a session. This function therefore sends a probe command with sequence number 0, for which
+/// apply checks the owner but never runs the command. If this probe gets no reply, the write that follows the upload is
+/// still rejected.
 async fn require_own_session(
     api: &Api,
     application: &str,

@@ -108,7 +108,7 @@ fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
 /// Observes this node without a request, because a node may be unable to connect to its own advertised address.
 async fn observe_self(api: &Api, with_metrics: bool) -> MemberObservation {
     let readiness = timeout(&api.environment, MEMBER_TIMEOUT, status::readiness(api)).await;
-    // The rules do not read the two readiness gauges.
+    // The health rules do not read the two readiness gauges, so the values passed for them do not matter.
     let metrics = with_metrics.then(|| Scrape::read(&api.router.observer.page(true, true)));
     MemberObservation {
         status: Ok(status::of_node(api)),

@@ -77,8 +77,8 @@ pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), ApiError> {
 
 /// Validates the structure of documents and patches.
 ///
-/// Parsers disagree about the value of a duplicate key, so neither a schema nor an index can make a guarantee about it. Other
-/// collections store such documents unchanged.
+/// Parsers disagree about the value of a duplicate key, so neither a schema nor an index can make a guarantee about
+/// that value. Collections with no schema and no index store such documents unchanged.
 pub(super) fn check_documents<'a>(
     api: &Api,
     collection: &str,

@@ -35,7 +35,8 @@ fn prefix(collection: &str, id: &str) -> String {
     format!("{collection}/\0{hash:032x}\0")
 }
 
-/// Reads an earlier version. The caller must have read the document first, which makes this read as fresh as that one.
+/// Reads an earlier version. The caller must have read the document first, so that this read sees state that is at
+/// least as recent.
 pub(super) async fn read_earlier(
     api: &Api,
     collection: &str,
@@ -92,11 +93,12 @@ impl History {
         let ReadValue::Pairs { pairs, more } = result.value else {
             return Err(codes::wrong_value());
         };
-        // A longer key belongs to another id, which contains NUL.
+        // A longer key belongs to a different document, whose id contains a NUL byte.
         let rows = pairs.iter().filter(|(key, _)| key.len() == key_bytes);
         let mut earlier: Vec<Stored> = rows.map(|(_, row)| Stored::read(row)).collect::<Result<_, _>>()?;
         if let Some((version, changed_ms)) = self.current {
-            // A write since the document was read has archived versions that were not earlier at that time.
+            // Omit versions that were archived after the document was read, because they were not yet earlier versions
+            // at the time of that read.
             earlier.retain(|stored| stored.version < version || stored.changed_ms < changed_ms);
         }
         let show = |stored: Stored| stored.show(self.id.clone(), None);

@@ -97,8 +97,9 @@ impl Frames {
         connection.relay(&self.server, upstream).await
     }
 
-    /// Catches up for a limited time, and returns whether another cluster still serves. A replaying node may show a handover that
-    /// was reverted since. The protocol has no hop count, so the two clusters would forward a connection to each other endlessly.
+    /// Catches up with the log for a limited time, and returns whether a successor cluster still serves the clients. A
+    /// node that is replaying its log may show a handover that has since been reverted. The protocol has no hop count,
+    /// so the two clusters would forward a connection to each other endlessly.
     async fn still_has_successor(&self) -> bool {
         let _ = timeout(&self.server.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
         self.cluster.catalog().cluster.service.successor().is_some()

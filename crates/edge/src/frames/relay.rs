@@ -39,11 +39,11 @@ impl FramedConnection {
             address = upstream.address,
             "relaying the connection to the serving cluster"
         );
-        // A client without a token is named explicitly. Otherwise the upstream node would attribute its requests to this
-        // server's certificate. A principal that the client named itself is never passed on.
+        // If the client has no token, send its principal in place of one. Otherwise the upstream node would attribute
+        // its requests to this server's certificate. A principal that the client itself supplied is never forwarded.
         let own = hello.token.take().filter(|token| !authenticator::is_relayed(&token.0));
         hello.token = Some(own.unwrap_or_else(|| Secret(authenticator::relay_token(&client.principal))));
-        // The upstream node never sees the client's certificate, so it cannot notice that it has expired.
+        // The upstream node never sees the client's certificate, so it cannot notice that the certificate has expired.
         let expired = async {
             while server.security.require_valid_credentials(&client).is_ok() {
                 server.environment.sleep(CREDENTIAL_CHECK_INTERVAL).await;

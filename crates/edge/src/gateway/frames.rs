@@ -54,7 +54,7 @@ impl Gateway {
             // The client may know a predecessor's id. The cluster checks it when the connection is relayed.
             cluster: hello.cluster.unwrap_or(serving),
             binary: self.server.binary.clone(),
-            // A gateway names no nodes, because its clients may be unable to reach them.
+            // A gateway advertises no nodes, because its clients may be unable to reach them.
             node: 0,
             leader_http: None,
             members_http: Vec::new(),

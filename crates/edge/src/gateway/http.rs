@@ -52,7 +52,7 @@ async fn observe(State(gateway): State<Arc<Gateway>>, request: Request, next: Ne
     measure(&server.environment, &server.metrics, route, request, next).await
 }
 
-/// Middleware that rejects cross-site requests and names the principal of all others.
+/// Middleware that rejects cross-site requests, and sets the principal header on all other requests.
 async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Result<Response, ApiError> {
     origin_check::check(&request, &[], |_| false)?;
     identify(&gateway, &mut request)?;

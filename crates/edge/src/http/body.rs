@@ -13,7 +13,7 @@ use super::headers::media_type;
 use crate::codes::ApiError;
 use crate::limits;
 
-/// Media types that mean plain JSON on every route. The last two are the defaults of browsers and curl.
+/// Media types that mean plain JSON on every route. The last two are what browsers and curl send by default.
 pub(crate) const PLAIN_JSON: [&str; 4] = [
     "application/json",
     "text/json",
@@ -178,7 +178,7 @@ async fn decompress(api: &Api, compressed: Bytes, bytes_max: usize, what: &str) 
         let (code, advice) = match error {
             compression::Error::TooLarge(_) => return too_large(what, bytes_max),
             compression::Error::TooManyMembers => (Code::TooLarge, ": compress it as one member"),
-            // A node that is short of CPU time can cause this too, so the client may retry.
+            // A timeout can also mean that the node is short of CPU time, so the client may retry.
             compression::Error::Expired => (Code::Overloaded, ": retry, or send it uncompressed"),
             compression::Error::Corrupt(_) => (Code::Malformed, ""),
         };

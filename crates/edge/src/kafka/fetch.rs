@@ -227,8 +227,8 @@ impl Broker {
                 let page = self.cluster.events(stream, from, bytes_max / 2 + 1, version).await;
                 page.map(|page| Fetched::Records(page.events.into_iter().map(record_of).collect()))
             }
-            // This arm and the previous one request half of the limit, because a page of individual records overshoots
-            // its limit and should still fit.
+            // This arm and the previous one request only half of the limit. A page of individual records can exceed the
+            // requested size, and must still fit within the limit.
             Source::Plain(topic) if topic.is_compacted() => self.topics.fetch(stream, from, bytes_max / 2).await,
             Source::Plain(_) | Source::Stream { .. } | Source::Commands { .. } => {
                 self.topics.fetch(stream, from, bytes_max).await

@@ -65,7 +65,7 @@ impl Connection {
     pub(super) async fn metadata(&self, header: &Header, request: Metadata) -> MetadataResponse {
         let broker = &self.broker;
         let leader = broker.confirmed_leader().await;
-        // Version 0 has no null.
+        // Version 0 cannot encode a null topic list, so an empty list requests all topics.
         let named = request
             .topics
             .filter(|topics| header.version > 0 || !topics.is_empty())

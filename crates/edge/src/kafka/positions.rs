@@ -120,7 +120,8 @@ impl Broker {
     }
 }
 
-/// Finds the first record from offset `from` on that is not older than `since`, or else the offset at which to continue.
+/// Returns the offset and timestamp of the first record at or after offset `from` that is not older than `since`. If
+/// there is none, returns the offset at which to continue the search.
 fn search(
     mut batches: Bytes,
     mut from: Offset,

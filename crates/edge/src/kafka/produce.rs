@@ -130,7 +130,7 @@ impl Connection {
             for permission in permissions.collect::<BTreeSet<_>>() {
                 self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
             }
-            // Each command counts as a request.
+            // Each command counts as one request against the client's quota.
             let permit = broker
                 .authenticator
                 .quotas

@@ -1,7 +1,8 @@
 //! Changes to tokens and roles while one cluster takes over from another.
 //!
-//! The successor copies tokens and roles once, after the fence. Apply accepts these changes at any time, so one that is applied
-//! during the cutover would be missing from the copy, or overwritten by it. Such a change must not be acknowledged.
+//! The successor copies tokens and roles once, after the fence. Apply accepts these changes at any time, so a change
+//! that is applied during the cutover would be missing from the copy, or overwritten by it. Such a change must not be
+//! acknowledged.
 
 use environment::{Environment, timeout};
 use machine::{Body, Cluster, Decision, Serving, SubmitError};
@@ -29,7 +30,7 @@ pub(crate) async fn guard(
     }
     let decision = proposal.await?;
     if let Decision::Done { index } = decision {
-        // This node may lag, so it knows whether a fence precedes the entry only once it has applied the entry.
+        // This node may lag, so it must apply the entry before it can tell whether a fence precedes that entry.
         let applied = timeout(environment, CATCH_UP_TIME_MAX, cluster.applied(index)).await;
         if applied.is_err() || cluster.catalog().cluster.service.fences != before.cluster.service.fences {
             let reason =

@@ -23,8 +23,8 @@ use crate::limits::{self, Limits};
 use crate::routing::successor;
 use crate::telemetry::{Observer, RequestTimings};
 
-/// The maximum apply lag, in entries, at which a node still reports the leader's decision itself. Its own state then
-/// reflects the decision soon.
+/// The maximum apply lag, in entries, at which a node builds the response to a forwarded control entry from its own
+/// state. With a lag this small, its state soon reflects the leader's decision.
 const DECIDED_LAG_MAX: u64 = 1_000;
 
 /// Routes each write to the node that can execute it.
@@ -407,7 +407,7 @@ impl Router {
         Some(catalog.cluster.nodes.get(&node)?.http_address.clone())
     }
 
-    /// Returns the error for a write that this node may not forward although it is not the leader.
+    /// Returns the error for a write that reached a node that is not the leader and is not allowed to forward it.
     pub fn not_leader(&self, leader: Option<NodeId>) -> ApiError {
         let address = leader.and_then(|leader| self.address(leader));
         codes::from_submit_error(&SubmitError::NotLeader { leader }).with_leader(address)

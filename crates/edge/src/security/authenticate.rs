@@ -72,7 +72,7 @@ async fn authenticate(
     };
     let claimed = claimed.as_ref().map(|claimed| claimed.to_str().unwrap_or_default());
     let authenticator = &api.authenticator;
-    // A gateway relays its client's headers, and may run on a member's host.
+    // Check the hop count too, because a gateway relays its client's headers and may run on a member's host.
     let is_from_follower =
         request.headers().contains_key(FORWARDED_HEADER) && !request.headers().contains_key(HOPS_HEADER);
     let member =
@@ -118,7 +118,7 @@ async fn authenticate(
     Ok((!is_from_member).then_some(caller))
 }
 
-/// Names the request's principal, replacing every value that the client sent.
+/// Sets the request's principal header, replacing every value that the client sent.
 pub(crate) fn set_principal(headers: &mut HeaderMap, principal: &Requester) -> Result<(), ApiError> {
     let value = HeaderValue::from_str(&encode_principal(principal));
     let value = value.map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;

@@ -54,8 +54,8 @@ pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Requ
     }
     let missing = missing(&route, &catalog, caller);
     let Some(first) = missing.first() else {
-        // While credentials are optional, `access require --dry-run` lists what would be rejected. The handler of an audited
-        // route reports that when it proposes its entry.
+        // While credentials are optional, `access require --dry-run` lists what would be rejected. Skip audited routes,
+        // whose handlers record the denial when they propose their entry.
         if !matches!(route.requires, RoutePermission::Audited(..)) {
             for permission in required(&route, &catalog, caller) {
                 api.authenticator.record_denial(&principal, &permission.action());
@@ -95,7 +95,7 @@ fn audited_operation(requires: RoutePermission, missing: &[Permission<'_>]) -> O
     if let RoutePermission::Audited(_, operation) = requires {
         return Some(operation);
     }
-    // The other routes are those of collections and documents.
+    // The remaining routes are the collection and document routes.
     let lacks_change = missing
         .iter()
         .any(|permission| permission.action().right == Right::Change);

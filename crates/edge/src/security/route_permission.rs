@@ -17,9 +17,11 @@ pub(crate) enum RoutePermission {
     Public,
     /// Requires the secret that is stored in the node's data directory.
     Ownership,
-    /// The inner permission. If a principal has only other rights, its request is recorded in the audit stream as that operation.
+    /// Requires the inner permission. If a principal has some rights but not this one, the rejected request is recorded
+    /// in the audit stream as the given operation.
     Audited(&'static RoutePermission, Operation),
-    /// The permission for the kind of change that `{change}` is. It is valid only inside [`RoutePermission::Audited`].
+    /// The permission that is required for the change `{change}`, which depends on its kind. It is valid only inside
+    /// [`RoutePermission::Audited`].
     Step,
     /// The permission to send `{command}` to `{app}`. For `documents`, it depends on the payload.
     Command,
@@ -117,7 +119,7 @@ impl RequestTarget {
 
     /// Returns the permission that follows from the path alone. [`super::authorize`] adds those that depend on the cluster's state.
     pub fn permission(&self) -> Option<Action<'_>> {
-        // This covers the stream's consumers and its retention too.
+        // Every route of the audit stream requires this permission, including those for its consumers and retention.
         if self.parameter("{stream}") == Some(AUDIT_STREAM) {
             return Some(Action::to_follow(AUDIT_STREAM));
         }

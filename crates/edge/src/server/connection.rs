@@ -69,7 +69,7 @@ pub(crate) struct ConnectionContext {
 impl ConnectionContext {
     pub fn new(server: Arc<Server>, routes: axum::Router, backend: Arc<dyn Backend>) -> Arc<Self> {
         let mut http = http1::Builder::new();
-        // hyper's date comes from the system's clock and not from the environment's.
+        // Disable hyper's `Date` header, because it uses the system clock instead of the environment's clock.
         http.timer(EnvironmentTimer::new(server.environment.clone()))
             .header_read_timeout(server.limits.head_time_max)
             .max_buf_size(limits::HEAD_BYTES_MAX)
@@ -356,7 +356,8 @@ impl Service<Request> for HttpService {
 impl HttpService {
     fn respond(&self, mut request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
         request.extensions_mut().insert(self.transport.clone());
-        // HTTP/1.0 closes the connection unless the client asks otherwise, and hyper does not announce that.
+        // An HTTP/1.0 connection closes after one response unless the client requests keep-alive, and hyper does not
+        // add `Connection: close` in that case.
         let is_last = self.server.draining.is_triggered()
             || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
         let (request, unread) = (self.unread.track(request), self.unread.clone());

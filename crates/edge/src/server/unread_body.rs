@@ -1,7 +1,7 @@
 //! Detects a response that is sent before its request's body has been read, for example a 401 or 403.
 //!
-//! The next request on such a connection cannot be found, so the response must say `Connection: close`. hyper closes the
-//! connection, but may decide that after it has sent the response's head.
+//! The server cannot tell where the next request on such a connection starts, so the response must say `Connection:
+//! close`. hyper closes the connection, but may decide that after it has sent the response's head.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -124,7 +124,7 @@ pub(super) async fn read(
     let is_resumed = form.is_reconnect(&headers);
     let mut left = parameters.limit.unwrap_or(u64::MAX);
     if is_resumed && parameters.limit.is_some() {
-        // A browser sends the same limit on every reconnect.
+        // A browser sends the same limit on every reconnect, so subtract the events that it has already received.
         let first = service::original_offset(&api, &stream, &parameters).unwrap_or(page.start);
         left = left.saturating_sub(from.0.saturating_sub(first.0));
     }

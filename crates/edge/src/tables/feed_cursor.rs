@@ -41,7 +41,7 @@ impl FromStr for FeedCursor {
     type Err = InvalidCursor;
 
     fn from_str(text: &str) -> Result<FeedCursor, InvalidCursor> {
-        // A suffix that is not a history stays in the position, which rejects it.
+        // If the suffix is not a valid history id, leave it in the position, which then fails to parse.
         let tagged = text.split_once('.').and_then(|(position, digits)| {
             let history = u64::from_str_radix(digits, 16).ok()?;
             Some((position, Some(HistoryId(history))))

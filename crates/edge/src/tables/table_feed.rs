@@ -71,7 +71,7 @@ pub(crate) async fn follow(
     let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let cursor = last.or(parameters.cursor.as_deref());
     let cursor = cursor.filter(|cursor| !cursor.is_empty());
-    // After catching up, this node has everything that the node which issued the cursor had.
+    // Catch up, so that this node's state is at least as recent as that of the node that issued the cursor.
     let applied = api.read_barrier(Consistency::Linearizable).await?;
     let position = match (cursor, parameters.from) {
         (Some(cursor), _) => {
@@ -422,7 +422,7 @@ impl TableFeed {
     fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), ApiError> {
         let cursor = FeedCursor {
             position: self.position.clone(),
-            // Read for each record, because the level can rise during a response.
+            // Read the history id for each record, because the level can be raised during a response.
             history: self.span.api.cluster.catalog().history(),
         }
         .to_string();

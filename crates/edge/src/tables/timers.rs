@@ -216,7 +216,7 @@ pub(crate) async fn check_dropped_commands(
     let nothing = Contract::default();
     let contract = safeguards.contract.as_deref().unwrap_or(&nothing);
     let mut dropped = change::dropped(&catalog, plan, safeguards);
-    // A command that becomes internal is dropped only for clients.
+    // A command that becomes internal is unavailable only to clients. Timers can still run it.
     dropped.retain(|(command, version)| contract.upcasts_of(&plan.manifest, command, *version).is_none());
     if dropped.is_empty() {
         return Ok(Vec::new());

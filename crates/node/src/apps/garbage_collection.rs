@@ -27,8 +27,8 @@ impl Duty for GarbageCollection {
     }
 }
 
-/// Returns whether every member runs the same binary version as the leader. These entries are proposed automatically,
-/// and an older binary would park at them.
+/// Returns whether every member runs the same binary version as the leader. Garbage collection entries are proposed
+/// automatically, and an older binary would park when it reached one.
 fn all_run_leader_version(catalog: &Catalog, leader: NodeId) -> bool {
     let binary = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| node.version());
     let members = catalog.voters.union(&catalog.learners);

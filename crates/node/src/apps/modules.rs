@@ -58,8 +58,8 @@ impl ModuleLoader {
             }
             self.watch.state.prepared.set(applied);
             self.free_unused(&mut results);
-            // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to
-            // compile a module.
+            // A leader that is still replaying its log must not report. It would wait until it has applied the report,
+            // but an earlier entry may first need this task to compile a module.
             if !self.gate.is_stale_leader() {
                 self.report(&catalog, &results).await;
             }
@@ -113,7 +113,7 @@ impl ModuleLoader {
             return;
         }
         // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
-        // cannot be freed between an entry's check for it and its call.
+        // cannot be freed after an entry has checked that the code is ready and before the entry calls it.
         let shared = self.shared.read();
         for key in unused(shared.machine.catalog(), results) {
             let (code, application, number, ..) = &key;

@@ -32,8 +32,8 @@ impl Rehearsals {
         let known = self.0.get(&next.change).filter(|(window, _)| *window == next.after);
         let since = known.map_or(view.now, |(_, since)| *since);
         self.0.insert(next.change, (next.after, since));
-        // If this node was assigned the window before it became leader, its rehearsal delays clients, so open the next
-        // window early.
+        // If this node was assigned the open window before it became leader, rehearsing here delays clients, so open
+        // the next window early.
         let rehearses_here = || {
             let window = view.catalog().rehearsals.get(&next.change)?.windows.get(&next.after)?;
             Some(window.nodes.contains(&view.node) && !next.nodes.contains(&view.node))

@@ -1,4 +1,4 @@
-//! Assigns nodes to verify their stored rows before a switch.
+//! Assigns nodes to verify their stored rows before an upgrade switches to the new version.
 
 use machine::{Body, change};
 

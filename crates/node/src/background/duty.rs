@@ -9,7 +9,7 @@ use machine::{Body, Catalog, Level, NodeId, TimeMs};
 use crate::raft::MemberView;
 use crate::state::applied_state::AppliedSummary;
 
-/// The view of the cluster from which a duty decides.
+/// The view of the cluster that a duty uses to decide which entries are due.
 pub(crate) struct LeaderView<'l> {
     /// The state machine's state after the last applied entry.
     pub(crate) summary: &'l AppliedSummary,

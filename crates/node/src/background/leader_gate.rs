@@ -5,8 +5,8 @@
 //! own term, and is not parked. The task is dropped as soon as that stops being true and is started again later, so it must be able
 //! to resume from the log at any await point.
 //!
-//! A deposed leader may not know that it is deposed. Its proposals cannot commit, but another cluster would accept its requests, so
-//! a task calls [`LeaderGate::confirm`] before it contacts one.
+//! A deposed leader may not know that it is deposed. Its proposals cannot commit, but another cluster would accept its
+//! requests, so a task calls [`LeaderGate::confirm`] before it contacts another cluster.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -73,7 +73,7 @@ impl LeaderGate {
     }
 }
 
-/// Runs `task` until it ends or `lifecycle` is false. The condition is checked before every poll.
+/// Runs `task` until it ends or `lifecycle` returns false. The condition is checked before every poll.
 async fn run_while(lifecycle: impl Fn() -> bool, task: impl Future<Output = ()>) {
     let mut task = pin!(task);
     poll_fn(move |context| {

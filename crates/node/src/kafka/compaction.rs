@@ -20,7 +20,7 @@ impl Duty for Cleaner {
         Some(Due::new(Body::CleanTopics(step), "cleaning topics"))
     }
 
-    /// Cleaning steps are small, and must keep up with the producers.
+    /// Returns a high limit, because compaction steps are small and must keep up with the producers.
     fn entries_max(&self) -> usize {
         16
     }

@@ -40,7 +40,7 @@ pub async fn load_or_create(
     }
     if let Some(stored) = stored.filter(|stored| stored.node != NodeId(0)) {
         check_cluster(config, environment, listener, stored).await?;
-        // Founding is idempotent, and repeating it completes a founding that a crash interrupted.
+        // Founding a cluster is idempotent, so repeating it completes an attempt that a crash interrupted.
         return Ok((stored, stored.node == NodeId(1)));
     }
     if stored.is_none() {
@@ -100,7 +100,8 @@ fn require_no_log(config: &Config, environment: &Environment) -> Result<(), Star
     }
 }
 
-/// A restore writes the identity last. Founding a cluster over its other files would hide that it did not finish.
+/// Fails if the directory contains an unfinished restore. A restore writes the identity last, so founding a cluster on
+/// top of its other files would hide that the restore did not finish.
 fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), StartError> {
     let data = &config.data;
     let entries = environment.disk.list(data);
@@ -227,10 +228,11 @@ async fn request_join(
         let reply = call_once(environment, &mut stream, Kind::Join, body).await?;
         Ok::<_, String>((welcome.cluster, reply))
     };
-    // Only the default name is ambiguous: a node replaces a lost member of that name only if it was given the name explicitly.
+    // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces
+    // a lost member of the same name only if its name was set explicitly.
     let mut response = None;
     if config.named && config.name == UNNAMED {
-        // Releases before 0.3.0 fail a request that has the second flag.
+        // Releases before 0.3.0 reject a request with the `named` flag. It is then sent again without the flag.
         response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Response);
     }
     let (cluster, reply) = match response {

@@ -36,7 +36,8 @@ pub async fn run(
         pending_bytes += applied - std::mem::replace(&mut counted, applied);
         let set = watch.catalog().setting(Setting::SnapshotLogBytes);
         let interval_bytes = snapshot_interval_bytes(set.unwrap_or(configured_interval_bytes), snapshot_bytes);
-        // Raft applies the limit in entries itself. It learns of a snapshot asynchronously, hence the check in every round.
+        // Raft enforces the limit on the number of retained entries, so only the size limit is enforced here. Check on
+        // every iteration, because Raft learns of a new snapshot asynchronously.
         let purged = log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let bytes_after = |index| log.bytes_between(index, snapshot);
         if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
@@ -62,9 +63,9 @@ pub async fn run(
 
 /// Returns the lowest index to purge through so that the log before the snapshot fits its byte limit, or `None` if it fits.
 ///
-/// `retained` runs from the last purged entry to the snapshot, and `bytes_after` measures from an entry to the snapshot.
-/// The limit is one snapshot interval. It grows with the state, because a follower needs longer to fetch a large snapshot
-/// and must still find the entries that follow it.
+/// `retained` is the range from the last purged entry to the snapshot, and `bytes_after` returns the size of the log
+/// between an entry and the snapshot. The limit is one snapshot interval. That interval grows with the state, because a
+/// follower needs longer to fetch a large snapshot and must still find the entries that follow it.
 fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn(Index) -> u64) -> Option<Index> {
     let fits = |index| bytes_after(Index(index)) <= interval_bytes.max(LOG_KEEP_BYTES_MIN);
     let (mut too_early, mut enough) = (retained.start.0, retained.end.0);

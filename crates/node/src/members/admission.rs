@@ -94,8 +94,8 @@ impl MembershipReconciler {
                     if planned || !caught_up.contains(node) || !is_promotable(catalog, *node) {
                         continue;
                     }
-                    // The node's notes follow its registration in the log, and a new leader may not have applied them
-                    // yet.
+                    // The node's attributes follow its registration in the log, and a new leader may not have applied
+                    // them yet.
                     if self.reads.fresh().await.is_err() || !is_promotable(&self.watch.catalog(), *node) {
                         return;
                     }
@@ -147,7 +147,8 @@ impl MembershipReconciler {
                 transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
                 return;
             }
-            // Check the difference again, because another node may have been promoted since the plan was made.
+            // Check again that only one voter differs, because another node may have been promoted since the plan was
+            // made.
             () if beside.direction == PlanDirection::OneStep && now.symmetric_difference(voters).count() == 1 => {
                 self.group.set_voters_at_once(voters).await
             }
@@ -171,7 +172,8 @@ impl MembershipReconciler {
     }
 }
 
-/// Returns whether a learner becomes an additional voter. One that has the name of a voter replaces that voter instead.
+/// Returns whether a learner may be promoted to an additional voter. A learner with the same name as a voter replaces
+/// that voter instead.
 fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
     !replaces && !catalog.member_attributes(node).learner

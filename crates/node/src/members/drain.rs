@@ -10,7 +10,8 @@ use crate::raft::LeaderCalls;
 
 /// Returns the reason why `node` must not be drained now, if there is one.
 pub async fn refusal(leader: &LeaderCalls, catalog: &Catalog, node: NodeId) -> Option<String> {
-    // Heartbeats are not enough: a voter that has just died still looks alive, and one that is being rebuilt does not vote.
+    // Heartbeats are not enough: a voter that has just died still looks alive, and a voter that is being rebuilt does
+    // not vote.
     let probes = catalog.voters.iter().map(|voter| async move {
         let is_healthy = *voter == leader.peers().node() || {
             let caller = leader.caller(*voter);

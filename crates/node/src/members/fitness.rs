@@ -11,7 +11,7 @@ use store::log::Log;
 const LATE_MAX: Duration = Duration::from_millis(50);
 /// Maximum mean log sync time that is acceptable for a leader.
 const SYNC_MAX: Duration = Duration::from_millis(50);
-/// Number of consecutive slow samples before a leader hands over.
+/// Number of consecutive slow samples after which a leader transfers leadership.
 const SLOW_SAMPLES: u32 = 10;
 
 /// This node's measurements of its own speed and traffic. Clones share the same state.
@@ -40,7 +40,7 @@ pub struct SyncStats {
 }
 
 impl SyncStats {
-    /// Takes the next sample. `passed` is the time since this one.
+    /// Returns the next sample. `passed` is the time that has elapsed since `self` was taken.
     pub fn sample(self, log: &Log, passed: Duration) -> SyncStats {
         let syncs = &log.metrics().sync;
         let waits = log.flushed() < log.last().map(|(last, _)| last);

@@ -55,7 +55,7 @@ impl LeadershipMonitor {
             });
             tenure.parked_since = summary.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
             let request = summary.catalog.cluster.members.leadership_request;
-            // Ignore requests from earlier terms, which have already succeeded or failed.
+            // Ignore transfer requests from earlier terms, which have already succeeded or failed.
             let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
             if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
                 tenure.handled = index;
@@ -70,7 +70,8 @@ impl LeadershipMonitor {
             let (reason, able) = match tenure.handover_reason(&self, now) {
                 Some((reason, request)) => (reason, self.query_candidates(request).await.0),
                 None if tenure.has_no_direct_clients(&self, now) => match self.reachable_candidates().await {
-                    // This was only a probe, so do not delay a handover for another reason.
+                    // This was only a reachability check, so it must not delay a leadership transfer for another
+                    // reason.
                     better if better.is_empty() => continue,
                     better => ("clients cannot reach it", better),
                 },

@@ -244,7 +244,7 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
     let Some((last, term)) = log.last() else {
         return Ok(None);
     };
-    // An elected leader begins its term with a blank entry, so only a recovery begins one with a membership record.
+    // An elected leader begins its term with a blank entry, so only a recovery begins a term with a membership record.
     let previous = Index(last.0.saturating_sub(1));
     let Some(previous_term) = log.term_at(previous).filter(|previous_term| *previous_term < term) else {
         return Ok(None);
@@ -289,7 +289,7 @@ async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) 
     };
     let recover_entry = raft::machine_record(at.next(), term, recover_entry.to_bytes().into())
         .ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))?;
-    // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
+    // An interrupted recovery's record is recognized by the saved vote, so remove the record before the vote changes.
     if directory.log.last() != Some(last) {
         wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;
     }
@@ -304,7 +304,7 @@ async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) 
     wait_for(|done| directory.log.append(records, done)).await?;
     Ok(Recovery {
         index: at.next(),
-        // The last checkpoint can be older than a raise, which the identity file records at once.
+        // The last checkpoint can predate a level increase, whereas the identity file records the increase immediately.
         level: directory.identity.level.max(directory.catalog().cluster.level),
     })
 }

@@ -28,8 +28,8 @@ impl Registrar {
         };
         loop {
             if self.gate.is_stale_leader() {
-                // A registration computed from old state could drop a hold on the level, or found the cluster a second
-                // time.
+                // A registration computed from stale state could release a hold on the level, or propose a second
+                // genesis entry.
                 let replayed = self.watch.state.applied.until(|| !self.gate.is_stale_leader());
                 timeout(&self.watch.environment, EXECUTOR_INTERVAL, replayed).await.ok();
                 if self.watch.state.applied.is_closed() {
@@ -59,7 +59,7 @@ impl Registrar {
             }
             match self.step(&catalog, &register).await {
                 // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
-                // repeats.
+                // duplicate registrations.
                 Ok(true) => drop(
                     timeout(
                         &self.watch.environment,
@@ -108,13 +108,13 @@ impl Registrar {
 /// The state from which a node's registration is computed.
 struct Registration {
     register: RegisterNode,
-    /// Whether this node holds the level only because other nodes do. Such a hold ends when theirs end.
+    /// Whether this node has a hold on the level only because other nodes have one. It is released when theirs are.
     follows: bool,
 }
 
 impl Registration {
-    /// Returns the registration for the given catalog. A node that joins while others hold the level holds it too,
-    /// because they may still be downgraded. A node's own existing hold is preserved.
+    /// Returns the registration for the given catalog. If other nodes have a hold on the level, a joining node also
+    /// places one, because those nodes may still be downgraded. A node's own existing hold is preserved.
     fn as_of(&mut self, catalog: &Catalog, node: NodeId) -> RegisterNode {
         let (own, others): (Vec<_>, Vec<_>) = catalog
             .cluster

@@ -1,5 +1,6 @@
-//! Checks that some cluster serves this cluster's clients. A cluster that has handed over cannot tell from its own log: its successor
-//! may be down, or may have handed back. The checks only read from other clusters.
+//! Checks that some cluster serves this cluster's clients. A cluster that has handed over cannot determine this from
+//! its own log, because its successor may be down or may have handed the clients back. The checks only read from other
+//! clusters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use crate::background::StateWatch;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A cutover that holds requests for longer than this is stuck. The old cluster lifts its fence well before then.
+/// Time after which a cutover that is still holding requests is reported as stuck. The old cluster normally lifts its
+/// fence much earlier.
 const CUTOVER_MAX: Duration = Duration::from_secs(30);
 /// Length of the longest chain of successors that is followed.
 const HOPS_MAX: usize = 8;
@@ -23,7 +25,7 @@ const HOPS_MAX: usize = 8;
 /// The outcome of one check.
 #[derive(Debug, PartialEq, Eq)]
 enum Finding {
-    /// A cluster serves, or nothing indicates otherwise.
+    /// A cluster is serving the clients, or there is no evidence to the contrary.
     Served,
     /// Requests are held until a cutover is decided.
     Cutover,
@@ -42,7 +44,8 @@ pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
         let catalog = watch.catalog();
         let finding = check(&watch.environment, &catalog).await;
         let fault = cutover.fault(finding, catalog.cluster.service.fences, watch.now());
-        // The other cluster's response may be newer than `catalog`. Catching up first makes such a fault obsolete before it is visible.
+        // The other cluster's response may be newer than `catalog`. Catch up before publishing a fault, so that a fault
+        // caused only by a stale catalog is never reported.
         if fault.is_none() || reads.fresh().await.is_ok() {
             if let Some(reason) = &fault
                 && watch.state.service_fault(&catalog).is_none()
@@ -94,13 +97,14 @@ async fn check(environment: &Environment, catalog: &Catalog) -> Finding {
     }
 }
 
-/// Follows the path of a forwarded request.
+/// Follows the chain of successors, as a forwarded request would, to check that one of them is serving.
 async fn check_successor(environment: &Environment, own: &str, fence: &Fence) -> Finding {
     let mut addresses = fence.addresses.clone();
     for _ in 0..HOPS_MAX {
         let record = match handover_record(environment, &addresses).await {
             Ok(record) => record,
-            // The successor is running, and may accept forwarded requests although it does not show this node its state.
+            // The successor is running. It denies this node access to its state, but may still accept forwarded
+            // requests.
             Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
                 return Finding::Served;
             }

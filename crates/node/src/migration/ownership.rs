@@ -48,13 +48,13 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
     }
 }
 
-/// The open question of whether cluster `other` has taken over from `own`.
+/// A pending check of whether cluster `other` has taken over from cluster `own`.
 struct OwnershipCheck {
     other: ClusterId,
     own: ClusterId,
     /// This cluster's current id, which differs from `own` after a restore.
     now: ClusterId,
-    /// Index of the entry at which the question arose.
+    /// Index of the entry at which ownership became unresolved.
     index: Index,
 }
 

@@ -30,8 +30,8 @@ pub fn observer(environment: &Environment, addresses: &[String]) -> Result<Admin
     Ok(remote.here())
 }
 
-/// Rejects a response of another cluster that shows an index before `current`. A parked node responds to requests for
-/// its catalog with the state that it has.
+/// Rejects another cluster's response if its index, `shown`, is lower than `current`. This can happen because a parked
+/// node responds to catalog requests from its stale local state.
 pub fn require_current(shown: u64, current: u64) -> Result<(), Error> {
     if shown < current {
         return Err(Error::StaleResponse);

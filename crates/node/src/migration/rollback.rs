@@ -128,8 +128,8 @@ async fn plan(
     let completed = migrations.iter().filter(completed);
     for record in completed {
         let mut tables: Vec<MigrationTable> = record.tables.iter().filter_map(reverse_table).collect();
-        // The reverse migration is not complete if data was left behind or a transform cannot be undone. Such data must
-        // not be treated as new in the successor.
+        // The reverse migration does not cover the whole application if data was left behind or a transform cannot be
+        // undone. Such data must not be treated as new in the successor.
         let whole = record.whole && tables.len() == record.tables.len() && takeover.left_behind.is_empty();
         // A table that was dropped here during the migration would invalidate the whole plan.
         if let Some(active) = catalog.active_version(&record.application) {

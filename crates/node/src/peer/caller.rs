@@ -58,7 +58,7 @@ struct Link {
     /// Number of connection attempts in progress, and the start time of the latest.
     attempts: usize,
     attempted: Moment,
-    /// Silence timeout for the next connection.
+    /// Time without a response after which the next connection will be considered unresponsive.
     silence_timeout: Duration,
     /// The [`environment::Network::certificate_number`] at the last attempt.
     certificate: u64,

@@ -77,7 +77,7 @@ impl Peers {
         catalog.was_removed(node).then(|| catalog.removal_reason(node))
     }
 
-    /// Returns the index of the last digest comparison if `node` reported for it, or 0 otherwise.
+    /// Returns the index of the last digest comparison if `node` reported a digest for it, or 0 otherwise.
     pub fn compared(&self, node: NodeId) -> Index {
         let comparison = &self.applied_state.summary().comparison;
         if comparison.found.contains_key(&node) {

@@ -485,8 +485,8 @@ impl Applier {
         // its commands would be replayed.
         let is_large = bytes >= bytes_max || checkpoints.applying >= applying_max;
         let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
-        // A trim triggers a checkpoint. Its purpose is to free disk space, and no further writes may arrive for a long
-        // time.
+        // A trim triggers a checkpoint. The purpose of a trim is to free disk space, and no further writes may arrive
+        // for a long time.
         if !requested && !is_due && !self.streams.has_new_trims() {
             return Ok(());
         }
@@ -588,7 +588,7 @@ struct Checkpoints {
     last: Moment,
     /// Time spent applying entries since the last checkpoint began.
     applying: Duration,
-    /// The stream start offsets that the running checkpoint makes durable.
+    /// The start offsets of trimmed streams that the checkpoint in progress will make durable.
     trimmed: Trimmed,
     sender: mpsc::UnboundedSender<ApplierMessage>,
     requests: CheckpointRequests,

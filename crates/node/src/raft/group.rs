@@ -151,8 +151,8 @@ impl Group {
             election_timeout_max: ELECTION_MS_MAX,
             enable_pre_vote: Some(true),
             // A leader sends entries before it has synced them. If it crashed and resumed as leader in the same term,
-            // it could write different entries at indexes that followers already have. Raft would treat those as
-            // identical, because term and index match.
+            // it could write different entries at indexes that followers already have. Raft would treat the old and new
+            // entries as identical, because term and index match.
             enable_leader_restore: Some(false),
             // A rebuilt node returns with fewer entries than it had acknowledged, and receives them again. It neither
             // votes nor campaigns until it has them (docs/adr/0008).
@@ -353,7 +353,7 @@ impl Group {
         }
     }
 
-    /// Returns whether this node is a voter, and not one that a joint configuration is still adding.
+    /// Returns whether this node is a voter. A node that a joint configuration is still adding does not count.
     pub fn is_established_voter(&self) -> bool {
         let config = self.raft.metrics().borrow_watched().membership_config.clone();
         // A joint configuration lists the old voters first.

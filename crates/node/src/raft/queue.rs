@@ -127,8 +127,8 @@ pub struct Queue(Arc<Shared>);
 
 struct Shared {
     waiting: Mutex<Waiting>,
-    /// The entries to skip, each with the index of its decision, as seen since startup. Only operators create these, so
-    /// the map stays small.
+    /// The entries to skip, each with the index of its decision, as seen since startup. Only operators create skip
+    /// decisions, so the map stays small.
     skips: Mutex<BTreeMap<Index, (Index, SkipEntry)>>,
     /// Whether `skips` is non-empty. It avoids taking the lock for every entry.
     skips_known: AtomicBool,

@@ -1,9 +1,10 @@
 //! Reads a follower's responses to pipelined appends and decides when openraft may see them.
 //!
-//! openraft credits one acknowledgement to every in-flight request whose last entry it covers, and treats the send time of
-//! the newest as proof that the follower still accepted this leader then. A request without entries has the same last entry
-//! as its predecessor, so a late response to the predecessor could confirm a read that began after the follower had moved
-//! on. An acknowledgement is therefore withheld until every request that it covers has its own response (docs/adr/0023).
+//! openraft credits one acknowledgement to every in-flight request whose last entry it covers, and treats the send time
+//! of the newest as proof that the follower still accepted this leader then. A request without entries has the same
+//! last entry as its predecessor, so a late response to the predecessor could confirm a read that began after the
+//! follower had stopped accepting this leader. An acknowledgement is therefore withheld until every request that it
+//! covers has its own response (docs/adr/0023).
 
 use std::io;
 use std::sync::Arc;
@@ -25,9 +26,9 @@ pub(super) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// A request that was taken from openraft and has no response yet.
 pub(super) struct InFlight {
-    /// The entry before the request's first.
+    /// The entry that precedes the request's first entry.
     previous: Option<LogId>,
-    /// Equal to `previous` if the request has no entries.
+    /// The request's last entry, or `previous` if the request has no entries.
     last: Option<LogId>,
     sent_at: Moment,
 }
@@ -41,7 +42,8 @@ impl InFlight {
         }
     }
 
-    /// Mirrors the test in openraft's `InflightAppendQueue::drain_acked`.
+    /// Returns whether openraft counts an acknowledgement of `matched` as covering this request. It mirrors the
+    /// condition in openraft's `InflightAppendQueue::drain_acked`.
     fn is_credited_by(&self, matched: Option<LogId>) -> bool {
         matched >= self.last || matched > self.previous
     }
@@ -76,7 +78,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         }
     }
 
-    /// Returns the next outcome, which may stand for several requests. The stream ends after a rejection or an error.
+    /// Returns the next outcome, which may cover several requests. The stream ends after a rejection or an error.
     pub(super) async fn next(&mut self) -> Option<Appended> {
         while !self.ended {
             let request = match self.oldest.take() {

@@ -191,7 +191,7 @@ impl PeerService {
 fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>) -> bool {
     let may_use_reserve = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::MayUseReserve,
-        // Without these entries, there would be no leader to free disk space.
+        // Always accept these entries. Without them, no leader could be established to free disk space.
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
     request.entries.is_empty()

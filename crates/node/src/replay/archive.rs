@@ -311,7 +311,8 @@ pub fn start(
     };
     let first_seen = [from, to].into_iter().flatten().min();
     match (from, first_seen) {
-        // A state at the entry at which to stop is sufficient, but replaying an entry requires a state from before it.
+        // A replay can stop at the index of a stored state, but replaying an entry requires a state from before that
+        // entry.
         (_, Some(seen)) if from.is_some_and(|from| oldest >= from) || oldest > seen => Err(Error::TooOld {
             requested: seen,
             oldest,

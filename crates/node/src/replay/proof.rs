@@ -20,7 +20,7 @@ pub(super) struct Witnesses {
 /// The source of a production digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Witness {
-    /// A node's report in the log of its digest before a mark.
+    /// A digest that a node reported through the log. It describes the node's state just before a mark.
     Node {
         /// The reporting node.
         node: NodeId,
@@ -46,8 +46,8 @@ pub struct Proof {
     pub theirs: StateDigest,
     /// The replay's digest.
     pub ours: StateDigest,
-    /// Whether the streams have the same end offsets. It is true for sources without offsets, such as a node's report,
-    /// whose digest covers the events.
+    /// Whether the streams have the same end offsets. It is always true for a source without offsets, such as a node's
+    /// report. The reported digest covers the events.
     pub streams_equal: bool,
 }
 

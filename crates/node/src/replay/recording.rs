@@ -143,7 +143,7 @@ impl Recording {
             let ours = request.application == self.application;
             (ours, (ours && ran).then(|| request.to_request()), &reply.outcome)
         });
-        // Commands run by timers do not appear in the entry. They are recorded like any other command.
+        // Commands run by timers do not appear in the entry. They are still recorded like any other command.
         let of_timers = step.timers.iter().map(|(request, outcome)| {
             let ours = request.application == self.application;
             (ours, ours.then(|| request.clone()), outcome)
@@ -168,7 +168,7 @@ impl Recording {
         }
         if has_ours {
             let own = format!("{}.", self.application);
-            // Replies are recorded as outcomes.
+            // Exclude the stream of replies, because replies are already recorded as outcomes.
             let replies = machine::kafka::replies_of(&self.application);
             let events =
                 emitted(&step.events).filter(|event| event.stream.starts_with(&own) && event.stream != replies);
@@ -319,7 +319,8 @@ fn check_size(bytes: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns whether the command never reached the application. A retry is recognized by its index instead.
+/// Returns whether the outcome shows that the command never reached the application. Retries are not detected here, but
+/// by the index in their reply.
 fn never_ran(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::SessionExpired => true,
@@ -430,7 +431,8 @@ impl<'a> Trial<'a> {
         };
         let machine = Machine::of(catalog, recording.start, recording.time);
         let mut player = Player::of(registry, machine, state_of(&recording.rows)?);
-        // A recording does not distinguish the commands of timers from those of clients.
+        // Allow clients to send internal commands, because a recording does not distinguish commands that timers ran
+        // from commands that clients sent.
         let mut unrestricted = candidate.clone();
         unrestricted.contract.internal.clear();
         player.force(&unrestricted)?;

@@ -11,7 +11,7 @@ use crate::limits::SECURITY_REPORT_INTERVAL;
 pub async fn run(mut watch: StateWatch, proposer: Proposer) {
     let mut last_report: Option<(ChangeId, Moment)> = None;
     let mut enforced = Security::default();
-    // The stored settings must not wait for the first entry.
+    // Apply the stored settings at startup, without waiting for the first entry to be applied.
     enforce(&watch.environment, &watch.catalog().cluster.security, &mut enforced);
     while watch.changed().await {
         let catalog = watch.catalog();

@@ -89,7 +89,7 @@ pub struct Handle {
     pub fitness: Fitness,
     /// The application versions that this node can run.
     pub registry: Registry,
-    /// Held from the quorum check of a drain until it is applied, so that each drain counts the ones before it.
+    /// Held from a drain's quorum check until the drain is applied, so that each check accounts for all earlier drains.
     pub draining: Mutex<()>,
 }
 
@@ -195,7 +195,8 @@ impl Handle {
             );
             return Ok(refused("level_too_low", reason));
         }
-        // Apply rejects a level that the cluster already has, and no member parks at such an entry.
+        // Check only a level above the current one. Apply rejects any other level, and no member parks at such an
+        // entry.
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()
             && *level > self.applied_state.catalog().cluster.level
             && let Some(reason) = self.level_blocker(*level, body.bare()).await
@@ -670,7 +671,7 @@ impl Overview for Handle {
         let next = self.applied_state.summary().timer_to_run();
         let lag_ms = next.and_then(|next| self.clocks.lower_bound().0.checked_sub(next.0));
         lag_ms.map_or_else(TimerBacklog::default, |lag_ms| TimerBacklog {
-            // The count may predate the oldest timer.
+            // Report at least one, because the last count may have been taken before the oldest timer became due.
             due: self.metrics.timers_due.get().max(1),
             lag_ms,
         })

@@ -161,13 +161,15 @@ impl PeerCallHandler {
         reader.end().map_err(CallFailure::new)?;
         match self.admit(register, learner, named).await {
             Ok(joined) => Ok(joined.to_bytes()),
-            // The caller interprets a failure as "`named` is not supported" and would repeat the request without it.
+            // Return a refusal. The caller would take a failure to mean that `named` is not supported, and would retry
+            // without that flag.
             Err(reason) if named => Ok(Proposed::Refused(reason.to_string()).to_bytes()),
             Err(reason) => Err(reason),
         }
     }
 
-    /// Registers a node and logs its flags. They must be in the log before the node learns its id, or the leader could promote it.
+    /// Registers a node and logs its flags. The flags must be in the log before the node learns its id. Otherwise the
+    /// leader could promote it.
     async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, CallFailure> {
         let has_notes = self.cluster.catalog().has(Feature::Members);
         if learner && !has_notes {

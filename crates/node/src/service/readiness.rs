@@ -17,7 +17,8 @@ const STARTUP_WAIT: Duration = Duration::from_millis(400);
 pub async fn obstacle(handle: &Handle) -> Option<String> {
     let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.lifecycle());
     let metadata = lifecycle.metadata();
-    // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
+    // Check this before waiting for startup, because startup needs a leader, and the election may need this node's
+    // vote.
     if let (Some(from), None) = (metadata.votes_from, &metadata.repair) {
         return Some(format!(
             "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not vote \
@@ -64,7 +65,8 @@ fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
     }
 }
 
-/// An orchestrator stops the next node as soon as this one is ready, so a future voter must not be ready before it votes.
+/// Returns the reason that a node is not ready if it is due to become a voter but does not vote yet. An orchestrator
+/// stops the next node as soon as this one is ready, so the node must be a voter by then.
 fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
     let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.options.demoted.contains(&node);
     if votes || is_learner {
@@ -78,7 +80,8 @@ fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
     })
 }
 
-/// Checks the versions that a command may call. A version that an upgrade is still preparing is not among them.
+/// Returns a message if the code of a version that commands may call is not ready. Versions that an upgrade is still
+/// preparing are not checked.
 fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
     let applications = catalog.applications.values();
     let mut activated = applications.flat_map(|application| {

@@ -63,7 +63,7 @@ pub struct AppliedState {
     rehearsal_failures: Mutex<BTreeMap<ChangeId, String>>,
     /// Members whose id is used by several processes.
     duplicates: Mutex<DuplicateNodes>,
-    /// The reason why no cluster is serving, with the service state of this cluster for which that was established.
+    /// The reason why no cluster is serving, and this cluster's service state at the time of that finding.
     service_fault: Mutex<Option<(Service, String)>>,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
@@ -97,8 +97,8 @@ impl AppliedState {
         }
     }
 
-    /// Publishes append times ahead of the rest of the summary. Retention must see them no later than the records that
-    /// they protect.
+    /// Publishes the append times of Kafka records before the rest of the summary. Retention must not see a record
+    /// before its append time, because the append time keeps the record from being trimmed too early.
     pub fn publish_append_times(&self, kafka: &machine::kafka::State) {
         self.summary.write().kafka.append_times.clone_from(&kafka.append_times);
     }
@@ -143,12 +143,13 @@ impl AppliedState {
         self.duplicates.lock().clone()
     }
 
-    /// Records why no cluster is serving while this cluster is in the state of `catalog`.
+    /// Records why no cluster is serving. The record is valid only while the service state matches that of `catalog`.
     pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<String>) {
         *self.service_fault.lock() = fault.map(|reason| (catalog.cluster.service.clone(), reason));
     }
 
-    /// Returns why no cluster is serving, unless the state in `catalog` has changed since that was established.
+    /// Returns why no cluster is serving, unless the service state in `catalog` has changed since the reason was
+    /// recorded.
     pub fn service_fault(&self, catalog: &Catalog) -> Option<String> {
         let fault = self.service_fault.lock();
         let (service, reason) = fault.as_ref()?;

@@ -98,8 +98,8 @@ impl Clocks {
         TimeMs(known.last.0)
     }
 
-    /// Returns a time that every entry proposed from now on will have reached: log time, or what a majority of the voters' clocks have
-    /// reached if that is later. Unlike [`Clocks::log_time`], this is meaningful on any node.
+    /// Returns a lower bound on the time of every entry proposed from now on. It is the later of log time and the time
+    /// that a majority of the voters' clocks have reached. Unlike [`Clocks::log_time`], this is meaningful on any node.
     pub fn lower_bound(&self) -> TimeMs {
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
         let reached = TimeMs(bounds.map_or(0, |bounds| bounds.reached));
@@ -140,7 +140,7 @@ impl Clocks {
         let others = others.map(|(_, (ms, at))| (*ms, now - *at));
         let others = others.filter(|(_, age)| *age < CLOCK_READING_TTL);
         let mut clocks: Vec<u64> = others.map(|(ms, age)| ms.saturating_add(milliseconds(age))).collect();
-        // Before its first entry a cluster has no voters, and one node.
+        // Before its first entry, a cluster has no voters and consists only of this node.
         if voters.is_empty() || voters.contains(&self.0.node) {
             clocks.push(self.0.clock.wall_ms());
         }

@@ -78,7 +78,7 @@ impl Quarantine {
     /// # Errors
     /// Fails on an I/O error.
     pub fn record_skip(&mut self, index: Index, by: Index) -> Result<(), store::format::Error> {
-        // Do not overwrite the record of a later entry. Its stop count must keep growing, or that entry could never be
+        // Do not overwrite the record of a later entry. That entry's stop count must keep growing, or it could never be
         // skipped.
         if self.fault.as_ref().is_some_and(|noted| noted.index > index) {
             return Ok(());

@@ -1,6 +1,7 @@
-//! Free disk space. A node that fills its disk fails in the middle of an operation. It therefore rejects writes while
-//! it still has enough space for the work that it has accepted, and resumes when space is freed. Entries that free
-//! space or end a change are accepted for longer, so that a change that a full disk has blocked can still be reverted.
+//! Free disk space. A node that fills its disk fails in the middle of an operation. A node therefore rejects writes
+//! while it still has enough space for the work that it has accepted, and resumes when space is freed. Entries that
+//! free space or end a change are accepted for longer, so that a change that a full disk has blocked can still be
+//! reverted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Retains the data that replay needs to cross a change: the last state before its switch, and the log from there on,
-//! within a size limit.
+//! Retains the data that is needed to replay the log across a change, within a size limit: the last state before the
+//! change switched versions, and the log after that state.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ struct Shared {
     purges: Mutex<Purges>,
 }
 
-/// The difference between the purge that Raft requested, and believes to be complete, and the part of the log that is
-/// actually purged.
+/// Tracks how far Raft has requested the log to be purged, and how much of that range is still retained. Raft considers
+/// the requested purge complete.
 #[derive(Debug, Default)]
 struct Purges {
     /// Index of the state after which the log is retained.
@@ -110,7 +110,7 @@ impl ReplayRetention {
         result.map_err(StorageError::from)
     }
 
-    /// Purges entries that were retained and no longer are. It does not wait for completion, because Raft already
+    /// Purges the entries that are no longer retained for replay. It does not wait for completion, because Raft already
     /// considers them purged.
     fn purge_allowed(&self) {
         let through = self.0.purges.lock().allowed();
@@ -146,8 +146,8 @@ impl ReplayRetention {
     }
 }
 
-/// Returns the switches that replay should be able to cross, oldest first: all that can still be reverted, and the
-/// latest one that cannot. An installation does not count, because no version preceded it.
+/// Returns the indexes of the version switches that a replay should be able to span, oldest first: all that can still
+/// be reverted, and the latest one that cannot. An installation does not count, because no version preceded it.
 fn crossings(catalog: &Catalog) -> Vec<Index> {
     let upgrades = catalog.upgrades().filter(|(_, _, upgrade)| upgrade.from.is_some());
     let switched = upgrades.filter_map(|(_, change, _)| Some((change.switch_index?, change.stage)));

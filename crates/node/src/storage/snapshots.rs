@@ -127,7 +127,7 @@ impl SnapshotStore {
         for error in problem {
             warn!(%error, "a snapshot is unusable and will be recreated");
         }
-        // The size only paces the next snapshot, so a failure to read it is not an error.
+        // The size is used only to schedule the next snapshot, so a failure to read it is not an error.
         let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
         let made_bytes = file.and_then(|file| file.ok()?.len().ok()).unwrap_or(0);
         Ok(SnapshotStore(Arc::new(Shared {

@@ -16,7 +16,8 @@ use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RETENTION_INTERVAL;
 use crate::state::applied_state::AppliedState;
 
-/// See [`start_within`].
+/// Minimum time, in milliseconds, by which records must exceed their retention time before a trim within a segment. See
+/// [`start_within`].
 const OVERDUE_MS_MIN: u64 = 60_000;
 
 /// Retention limits for each stream. Events are deleted in whole segments, and the active segment is never deleted.
@@ -55,8 +56,8 @@ impl Duty for Trims {
         }
         self.due = view.now + RETENTION_INTERVAL;
         let (spans, now_ms) = (self.streams.spans(), view.log_time.0);
-        // Read after the spans, so that the append times cover every record in them. The summary in the leader's view
-        // may be older.
+        // Read the append times after the spans, so that they cover every record in the spans. The summary in the
+        // leader's view may be older.
         let append_times = self.applied_state.kafka().1.append_times;
         let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
         let mut starts: BTreeMap<String, Offset> = of_events

@@ -83,7 +83,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     start_migration_tasks(node);
 }
 
-/// Starts the tasks that register this node, and prepare it for changes and report the results.
+/// Starts the tasks that register this node, prepare it for changes, and report the results.
 fn start_reporting_tasks(
     environment: &Environment,
     node: &Arc<Handle>,
@@ -158,7 +158,7 @@ fn start_maintenance_tasks(
     );
 }
 
-/// Starts the tasks that decide for the cluster.
+/// Starts the tasks with which the leader makes decisions for the whole cluster.
 fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention: Retention) {
     let started = node.leader.environment().clock.now();
     let duty_loop = DutyLoop {

@@ -87,7 +87,8 @@ pub(crate) async fn submit(
         let action = permission.action();
         let whole_command = Action::within(Right::Send, &application, &first.command);
         if !catalog.has(Feature::CollectionGrants) && catalog.allows(caller.as_deref(), &whole_command) {
-            // At this level, apply checks only the command's name, and would accept a line that uses another principal's file.
+            // Reject the request here. At this level, apply checks only the command's name, and would accept a line
+            // that uses another principal's file.
             api.require(&catalog, &principal, &action)?;
         } else {
             // Apply rejects each line separately, and does not record these rejections in the audit stream.

@@ -31,7 +31,8 @@ pub(super) fn batch(
     caller: Option<&Arc<Caller>>,
     body: &Bytes,
 ) -> Result<Batch, ApiError> {
-    // Splitting stops just past the limit, so that a body of line breaks cannot allocate 16 times its size.
+    // Stop splitting just past the command limit. Otherwise a body that consists of line breaks would cause an
+    // allocation of 16 times its size.
     let mut lines: Vec<&[u8]> = body.splitn(BATCH_COMMANDS_MAX + 2, |byte| *byte == b'\n').collect();
     // Allow a trailing newline.
     if lines.last().is_some_and(|last| last.trim_ascii().is_empty()) {

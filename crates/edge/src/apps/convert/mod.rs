@@ -89,7 +89,7 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         .iter()
         .filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
     let contract = Contract {
-        // Apply chooses the version that runs the programs when it applies the plan.
+        // The version that runs the programs is chosen when the plan is applied.
         transform: None,
         upcasts: manifest.commands.iter().flat_map(of_command).collect(),
         events: EventContract {
@@ -106,7 +106,7 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
             .collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
-        // The caller adds these: `wire::Manifest` cannot represent them.
+        // The caller adds the internal commands, because `wire::Manifest` cannot represent them.
         internal: Default::default(),
         config: if manifest.config.is_empty() {
             String::new()

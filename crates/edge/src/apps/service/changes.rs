@@ -15,7 +15,8 @@ use crate::service::{Call, Encoded, Operation, Written, propose, propose_plan};
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
      \"allow_breaking\", \"rehearse\", \"verify_data\"}";
 
-/// The steps that a client may request, by name. Only the cluster itself switches.
+/// The steps that a client may request, by name. The switch to the new version is not among them, because only the
+/// cluster initiates it.
 const STEPS: [(&str, Step); 5] = [
     ("approve", Step::Approve),
     ("revert", Step::Revert),
@@ -84,7 +85,7 @@ pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(Plan
         contract: contract.map(Box::new),
         thorough: false,
     };
-    // The flag matters only for a change that is rehearsed or can revert automatically.
+    // `thorough` matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
     if !request.internal_commands.is_empty() {
         safeguards.contract.get_or_insert_default().internal = request.internal_commands;
@@ -97,7 +98,7 @@ pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(Plan
     Ok((plan, safeguards))
 }
 
-/// Returns the log entry for a plan. Without safeguards, it is the kind of entry that every level supports.
+/// Returns the log entry for a plan. A plan without safeguards uses the entry kind that every level supports.
 pub(crate) fn plan_entry(plan: PlanApplication, safeguards: Safeguards) -> Body {
     if safeguards.is_none() {
         Body::PlanApplication(plan)
@@ -147,7 +148,7 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
         step,
         reason: reason.unwrap_or_default(),
     });
-    // The leader builds the response, so its catalog is the one that matters.
+    // The leader builds the response, so the warnings are computed from the leader's catalog.
     let warnings = if step == Step::Revert {
         api.cluster.catalog().untracked_split_warnings(change)
     } else {

@@ -14,7 +14,7 @@ use crate::codes::ApiError;
 use crate::http::Api;
 use crate::tables::spec;
 
-/// The prefix of the configuration members that tell the module which collections have an index.
+/// The key prefix of the configuration entries that tell the module which collections have an index.
 const INDEXED: &str = "/indexed/";
 
 /// One release of the `documents` application.
@@ -68,7 +68,8 @@ pub struct Documents {
 }
 
 impl Documents {
-    /// Combines the manifest and module that clusters run below level 3 with those that they run from level 3 on.
+    /// Creates the application from two pairs of manifest and module: `level_2` for clusters below level 3, and
+    /// `current` for clusters at level 3 or higher.
     #[must_use]
     pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
         Documents {
@@ -77,7 +78,7 @@ impl Documents {
         }
     }
 
-    /// Reserves commands of the current module for its timers.
+    /// Marks commands of the current module as internal, so that only its timers can run them.
     #[must_use]
     pub fn with_internal_commands(mut self, commands: BTreeSet<String>) -> Documents {
         self.current.internal_commands = commands;
@@ -93,13 +94,14 @@ impl Documents {
         }
     }
 
-    /// Returns whether a user has installed another application under the name.
+    /// Returns whether a user has installed their own application under the name `documents`.
     fn is_foreign(&self, catalog: &Catalog) -> bool {
         let active = catalog.active_version(APPLICATION);
         active.is_some_and(|version| version.manifest.about != self.current.manifest.about)
     }
 
-    /// Returns the tables and configuration of the active version, in the built-in manifest. Reads no other version.
+    /// Returns the built-in manifest with the tables and configuration of the active version. Other versions are not
+    /// read.
     fn active_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
         let Some(active) = catalog
             .active_version(APPLICATION)
@@ -114,7 +116,7 @@ impl Documents {
             ..spec::show_table(table)
         });
         let mut config = parse_config(contract.map_or("", |contract| &contract.config))?;
-        // Timers are set once, when their version becomes active.
+        // Do not carry over the timers. They are set only once, when their version becomes active.
         config.remove(TIMERS);
         config.retain(|name, _| !name.starts_with(INDEXED));
         Ok(Some(Manifest {
@@ -167,7 +169,7 @@ impl Documents {
         Ok(Some(manifest))
     }
 
-    /// Fails if a user has installed another application under the name.
+    /// Fails if a user has installed their own application under the name `documents`.
     pub(super) fn check_origin(&self, catalog: &Catalog) -> Result<(), ApiError> {
         if self.is_foreign(catalog) {
             let detail =
@@ -178,12 +180,14 @@ impl Documents {
     }
 }
 
-/// Lists the collections with an index in the configuration, so that the module rejects duplicate keys in their documents.
+/// Records in the configuration which collections have an index, so that the module rejects duplicate JSON keys in
+/// their documents.
 fn list_indexed(manifest: &mut Manifest) {
     let mut config = manifest.config.clone();
     let indexed = manifest.tables.iter().filter(|table| !table.indexes.is_empty());
     config.extend(indexed.map(|table| (format!("{INDEXED}{}", table.name), Value::Bool(true))));
-    // Rules that 0.2.0 stored can fill the configuration, and must not block the upgrade or a drop.
+    // Omit the list if it does not fit. Rules stored by 0.2.0 can fill the configuration, and that must not block the
+    // upgrade or a drop.
     if serde_json::to_vec(&config).is_ok_and(|config| config.len() <= CONTRACT_BYTES_MAX) {
         manifest.config = config;
     }
@@ -202,7 +206,7 @@ pub(super) fn parse_config(config: &str) -> Result<Map<String, Value>, ApiError>
     })
 }
 
-/// Returns a version number above all that are stored.
+/// Returns a version number that is higher than that of every stored version.
 pub(crate) fn next_version(catalog: &Catalog) -> u32 {
     let application = catalog.applications.get(APPLICATION);
     let stored = application.and_then(|application| application.versions.keys().next_back());

@@ -99,7 +99,8 @@ pub(super) async fn set_rules(
     })
 }
 
-/// Counts the documents that would be shortened as left alone, and returns a warning about them.
+/// Moves the count of documents that would expire earlier from `shortened` to `left_alone`, and returns a warning about
+/// those documents.
 fn leave_unchanged(impact: &mut ExpiryImpact, shows_counts: bool) -> String {
     let count = std::mem::take(&mut impact.shortened);
     impact.left_alone += count;
@@ -176,7 +177,8 @@ async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError>
     Ok(true)
 }
 
-/// Adds the timers and former rules that the differences between two manifests require. These timers never shorten anything.
+/// Adds the timers and former rules that the differences between two manifests require. These timers never make a
+/// document expire earlier.
 pub(super) fn follow_rules(catalog: &Catalog, active: &Manifest, next: &mut Manifest) {
     for name in collections(active) {
         if !has(next, &name) {
@@ -198,7 +200,8 @@ pub(super) fn follow_rules(catalog: &Catalog, active: &Manifest, next: &mut Mani
     }
 }
 
-/// Records the rules that collections had under the module of 0.2.0, which left documents with the expiry times of those rules.
+/// Records the expiry rules that collections had under the module of 0.2.0. That module did not recompute expiry times
+/// when a rule changed, so documents may still have times from those rules.
 pub(super) fn adopt_history(catalog: &Catalog, next: &mut Manifest) {
     let mut adopted = next.clone();
     let names = collections(next);
@@ -245,7 +248,8 @@ pub(super) fn add_former(manifest: &mut Manifest, collection: &str, rule: u64) {
     }
 }
 
-/// Returns the timer of a recomputation. It shortens lifetimes only while the collection's rule is `confirmed`.
+/// Returns the timer that recomputes a collection's expiry times. The timer makes documents expire earlier only while
+/// the collection's rule equals `confirmed`.
 fn recompute(collection: &str, confirmed: Option<u64>) -> Value {
     let (timer, shorten) = (timer_key(collection), confirmed.is_some());
     let payload = json!({"collection": collection, "timer": timer, "shorten": shorten, EXPIRE_AFTER: confirmed});

@@ -136,7 +136,7 @@ async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRule
     parse(&request.body, form).map(Some)
 }
 
-/// Returns the response to a `PUT` that asks for the state that the collection already has, and `None` for any other.
+/// Returns the response to a `PUT` that would leave the collection unchanged, or `None` for any other request.
 ///
 /// Clients use such a request to ensure that a collection exists. It reads only the rules, which every role may see.
 pub(crate) async fn confirm_unchanged(api: &Api, catalog: &Catalog, name: &str, request: Request) -> Option<Response> {
@@ -220,7 +220,7 @@ pub(crate) fn is_internal_table(table: &str) -> bool {
 }
 
 /// The response to a change of a collection.
-// It extends the released `client::wire::CollectionChanged`, which cannot gain fields.
+// This type extends the released `client::wire::CollectionChanged`, which cannot gain fields.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct CollectionChanged {
     /// The collection's name.

@@ -1,9 +1,10 @@
 //! Permanent drops. A request that is rejected has deleted nothing.
 //!
-//! From level 3 on, one change of the manifest decides the drop, and nothing is deleted before its switch. The change replaces the
-//! collection's rules with a marker, which hides the collection and makes the module refuse writes, and sets a timer that deletes
-//! the data. A second change removes the table once the timer has finished. The leader plans that change if the request does not,
-//! and sets the timer again if it was lost, as it is when a takeover is reverted.
+//! From level 3 on, the drop is committed by one change of the manifest, and nothing is deleted before that change
+//! takes effect. The change replaces the collection's rules with a marker, which hides the collection and makes the
+//! module refuse writes, and sets a timer that deletes the data. A second change removes the table once the timer has
+//! finished. The leader plans that change if the request does not, and sets the timer again if it was lost, as it is
+//! when a takeover is reverted.
 //!
 //! The module of 0.2.0 has neither the marker nor the timer. At level 2 the request therefore validates the drop, deletes the data
 //! and then plans the drop.
@@ -25,10 +26,10 @@ use crate::limits::REROUTE_PAUSE;
 use crate::service::RequestContext;
 use crate::tables::service::after_prefix;
 
-/// The member of a collection's rules that marks it as dropped.
+/// The JSON member in a collection's rules that marks the collection as dropped.
 const MARKER: &str = "/dropped";
 
-/// Returns whether a collection's stored rules are the marker.
+/// Returns whether a collection's stored rules mark it as dropped.
 pub(super) fn is_marker(rules: &Value) -> bool {
     rules.get(MARKER).is_some()
 }
@@ -37,7 +38,8 @@ pub(super) fn is_marker(rules: &Value) -> bool {
 fn pending(catalog: &Catalog) -> Vec<String> {
     let active = catalog.active_version(APPLICATION);
     let contract = active.and_then(|active| catalog.contract(APPLICATION, active.manifest.version));
-    // Every request for a document calls this, and the configuration rarely has a marker.
+    // Search the text before parsing it. Every document request calls this function, and the configuration rarely has a
+    // marker.
     let config = contract.filter(|contract| contract.config.contains(MARKER));
     let config = config.and_then(|contract| parse_config(&contract.config).ok());
     let marked = config.into_iter().flatten().filter(|(_, rules)| is_marker(rules));
@@ -97,7 +99,7 @@ fn timer_key(name: &str) -> String {
     format!("drop/{name}")
 }
 
-/// Waits until the name is free for a new collection.
+/// Waits until any pending drop of the collection has finished, so that its name can be reused.
 pub(super) async fn require_finished(api: &Api, context: &RequestContext, name: &str) -> Result<(), ApiError> {
     if wait(api, context, name).await {
         return Ok(());
@@ -118,7 +120,7 @@ async fn wait(api: &Api, context: &RequestContext, name: &str) -> bool {
             return false;
         }
         if !has_planned && let Some(manifest) = next_step(api, &catalog).await {
-            // This only saves the wait for the leader's next poll, so a failure needs no retry.
+            // Planning here only avoids waiting for the leader's next poll, so a failure needs no retry.
             has_planned = true;
             if let Err(error) = plan(api, context, &catalog, manifest).await {
                 tracing::debug!(error = %error.0.detail, "leaving the removal of a dropped collection to the leader");
@@ -146,12 +148,14 @@ pub(super) async fn finish_pending(api: &Api) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Returns a manifest that advances the pending drops without a timer, if there are any and it can be planned now. It removes the
-/// empty tables, and sets the timers of the others. Its version number makes the plan conditional on `catalog`.
+/// Returns a manifest that advances the pending drops that have no timer, or `None` if there are none or the manifest
+/// cannot be planned now. The manifest removes the empty tables, and sets a timer for each of the others. Its version
+/// number makes the plan conditional on `catalog`.
 async fn next_step(api: &Api, catalog: &Catalog) -> Option<Manifest> {
     let (mut empty, mut stalled) = (Vec::new(), Vec::new());
     for name in pending(catalog) {
-        // A table that appears empty can still have expired rows, which only the timer sees.
+        // Wait for the timer to finish. A table that appears empty can still have expired rows, which only the timer
+        // sees.
         if !lacks_timer(api, &name).await {
             continue;
         }
@@ -193,7 +197,8 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
         end: after_prefix(&start),
         start,
         limit: 1,
-        // The deletion starts at the first key, so a forward scan would pass all of its tombstones.
+        // Scan in reverse. The deletion starts at the first key, so a forward scan would have to skip all the
+        // tombstones.
         reverse: true,
     };
     let value = api.read(read, Consistency::Stale).await.map(|result| result.value);
@@ -220,7 +225,7 @@ async fn run_at_level_2(api: &Api, context: &RequestContext, name: &str) -> Resu
     if !clear_page(api, context, name).await? {
         return change(api, context, &remove).await;
     }
-    // Data has been deleted, so no later error may look like a rejection.
+    // Data has now been deleted, so a later error must not suggest that the request had no effect.
     let finish = async {
         while clear_page(api, context, name).await? {}
         change(api, context, &remove).await

@@ -30,7 +30,8 @@ struct Misfit {
 pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schema: &Value) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
     let is_dropped = catalog.retained_table(APPLICATION, name).is_some();
-    // The query needs a table, and this range of the history is empty. It therefore checks only the schema.
+    // Validate the schema itself. The query requires a table, so pass a key range of the history table that is always
+    // empty.
     find_violations(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
     if !is_dropped && !exists(&catalog, name) {
         return Ok(());
@@ -83,7 +84,7 @@ pub(crate) fn is_exhausted(error: &ApiError) -> bool {
     matches!(error.code(), Code::FuelExhausted | Code::ApplicationTrapped)
 }
 
-/// Returns the message for one document whose validation exhausts a call.
+/// Returns the error message for a document whose validation exceeds the fuel or memory limit of one call.
 pub(crate) fn too_expensive(name: &str, id: Option<&str>) -> String {
     let document = id.map_or_else(|| "a document".to_owned(), |id| format!("document {id:?}"));
     format!(

@@ -80,7 +80,8 @@ pub(crate) async fn find(api: &Api, name: &str) -> Result<bool, ApiError> {
     find_in(api, &api.fresh_catalog().await?.1, name)
 }
 
-/// Returns whether a collection exists in `catalog`. Fails if the name is invalid, or if the application is a user's own.
+/// Returns whether a collection exists in `catalog`. Fails if the name is invalid, or if a user has installed their own
+/// `documents` application.
 fn find_in(api: &Api, catalog: &Catalog, name: &str) -> Result<bool, ApiError> {
     check_name(name)?;
     if catalog.active_version(APPLICATION).is_some() {

@@ -61,7 +61,8 @@ pub(crate) async fn adopt_rules(
             if replace {
                 put_collection(manifest, &own.name, &merge_rules(&collection.rules, &own.rules));
             }
-            // With another rule, the takeover is refused.
+            // Skip a collection whose expiry rule differs from the source's, because the takeover will be refused in
+            // that case.
             if can_recompute && (replace || own.rules.expire_after_ms == collection.rules.expire_after_ms) {
                 for rule in former_rules(collection) {
                     expiry::add_former(manifest, &own.name, rule);
@@ -87,7 +88,8 @@ fn merge_rules(serving: &CollectionRules, other: &CollectionRules) -> Collection
     both
 }
 
-/// Fails if another cluster has taken over since the request arrived. Its change may then have been applied to either cluster.
+/// Fails if another cluster has taken over since the request arrived. The request's change may then have been applied
+/// to either cluster.
 pub(super) fn require_serving(catalog: &Catalog, context: &RequestContext) -> Result<(), ApiError> {
     if catalog.cluster.service.successor().is_some() && !context.is_local() {
         let detail = "another cluster took over during this request, and may not have the change. Repeat the request";

@@ -21,7 +21,7 @@ use crate::http::Api;
 
 /// Interval at which a node checks whether the upgrade is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest delay between two attempts. Each attempt adds entries to the log.
+/// Maximum delay between upgrade attempts, which back off because each attempt adds entries to the log.
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// Starts the task that upgrades the module. It ends when the node stops.
@@ -111,7 +111,7 @@ async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Plans a change with the leader's own authority.
+/// Plans a change on behalf of the leader itself, not of a client.
 pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), ApiError> {
     let (plan, safeguards) = read_plan(api, plan)?;
     commit(api, plan_entry(plan, safeguards)).await

@@ -11,10 +11,11 @@ use crate::codes::ApiError;
 use crate::documents::collections::manifest;
 use crate::documents::input::invalid;
 
-/// A first version's row without its document.
+/// The stored row of a document's first version, with the document itself omitted.
 const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms":1000000000000,"document":}"#;
 
-/// Returns the error of writes to a collection that does not exist, or `Ok` if they should create it.
+/// Returns the error that the writes would produce in a collection that does not exist yet, or `Ok` if the collection
+/// should be created for them.
 pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -> Result<(), ApiError> {
     if writes.iter().all(|write| write.how == DocumentHow::Delete) {
         return Err(manifest::unknown(collection));

@@ -1,8 +1,8 @@
 //! Submits the writes of a request as one command.
 //!
-//! Creating the collection and storing a file's chunks take earlier log entries, which a rejected command does not undo. Both
-//! steps are therefore skipped if the command is expected to fail. In a session the command is always submitted, because only
-//! apply can return the response to an earlier attempt, and record this one.
+//! Creating the collection and storing a file's chunks take earlier log entries, which a rejected command does not
+//! undo. Both steps are therefore skipped if the command is expected to fail. In a session the command is always
+//! submitted, because only apply can return the response to an earlier attempt and record the response to this attempt.
 
 use client::wire::{Blob, Code, CommandOutcome, DocumentHow, DocumentWrite, DocumentWritten};
 use machine::limits::COMMAND_BYTES_MAX;
@@ -105,12 +105,13 @@ fn has_precondition(write: &DocumentWrite) -> bool {
     write.if_match.is_some() || (write.how == DocumentHow::Create && write.id.is_some())
 }
 
-/// Returns whether a linearizable read shows that the precondition is false. If the read fails, apply decides alone.
+/// Returns whether a linearizable read shows that the precondition is false. If the read fails, the check is left to
+/// apply.
 async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrite) -> bool {
     if !has_precondition(write) {
         return false;
     }
-    // A generated id has no document that `If-Match` could match.
+    // A document with a generated id does not exist yet, so `If-Match` cannot match.
     let Some(id) = &write.id else { return true };
     let Ok((_, current)) = read_row(api, collection, id, Consistency::Linearizable).await else {
         return false;
@@ -123,10 +124,11 @@ async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrit
 }
 
 fn is_missing_collection(error: &ApiError, collection: &str) -> bool {
-    // The module of 0.2.0 fails with the same code for a key or row past its limit.
+    // Compare the message too, because the module of 0.2.0 uses the same code for a key or row that exceeds its size
+    // limit.
     let name = collection.to_owned();
     let missing_table = Failure::from(Cause::UndeclaredTable { name });
-    // A leader or successor that runs 0.2.0 reports the frozen message.
+    // A leader or successor that runs 0.2.0 reports the `Display` form of the message, so accept both forms.
     let messages = [missing_table.message(), missing_table.to_string()];
     error.code() == Code::UnknownApplication
         || (error.code() == Code::ApplicationMisuse && messages.contains(&error.0.detail))

@@ -31,7 +31,8 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
             if (fence.to, fence.index) == (requested.to, *index) =>
         {
             if let Some(reason) = loss(api, &fence.addresses).await? {
-                // The destination gives up after a refused commit, so the refusal must be final: only the log may decide it.
+                // The destination gives up after a refused commit, so the refusal must be final. Lift the fence first,
+                // so that apply itself refuses the commit.
                 let step = HandoverStep::Lift { fence: Some(*index) };
                 propose(HandOver {
                     step,

@@ -1,8 +1,9 @@
 //! Rejects handover requests that belong to a takeover that has ended.
 //!
-//! Such a request is either delayed, or comes from a node of release 0.2.0 that is replaying its log. Apply would accept it, and then
-//! fence a cluster that serves or forget which takeover it handed over to. Apply is frozen for released levels, so the leader checks
-//! each request against its current state immediately before it proposes the entry.
+//! Such a request is either delayed, or comes from a node of release 0.2.0 that is replaying its log. Apply would
+//! accept the request, and would then either fence a cluster that is serving or lose the record of which takeover the
+//! cluster handed over to. The behavior of apply cannot change for released levels, so the leader checks each request
+//! against its current state immediately before it proposes the entry.
 
 use client::wire::Stage;
 use machine::{
@@ -18,7 +19,8 @@ enum Verdict {
     /// Propose the request with this change id.
     Accept(ChangeId),
     Reject,
-    /// The change id is not newer than a completed takeover. Only a sender that lost log entries can use such an id again.
+    /// Ask the sender whether its takeover is in progress. The change id is not newer than that of a completed
+    /// takeover, and only a sender that lost log entries can legitimately reuse such an id.
     QuerySender,
 }
 
@@ -102,7 +104,8 @@ async fn is_in_progress(api: &Api, requested: &HandOver) -> Result<bool, SubmitE
         ))
     };
     let sender = other_cluster(api, addresses).map_err(|error| unverified(error.0.detail))?;
-    // This read is linearizable. The list is not: a parked node returns the state that it has.
+    // The handover record is read linearizably. The list of takeovers is not, because a parked node returns its stale
+    // local state.
     let record = sender.handover().await.map_err(|error| unverified(error.to_string()))?;
     let list = sender.takeovers().await;
     let list = list.map_err(|error| unverified(error.to_string()))?;

@@ -137,7 +137,8 @@ async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Res
     serde_json::to_string(&new).map_err(|error| ApiError::new(Code::Internal, error.to_string()))
 }
 
-/// Returns the expiry time that a client set for the document in a row. The host enforces only the time that is stored beside the row.
+/// Returns the expiry time that a client set for the document in a row. The host enforces only the expiry time in the
+/// row's metadata.
 fn explicit_expiry(row: &str) -> Option<TimeMs> {
     #[derive(Deserialize)]
     struct Origin {

@@ -137,7 +137,7 @@ async fn streams_of(source: &Admin, application: &str) -> Result<Vec<String>, Ap
 fn add_implicit_streams(api: &Api, application: &str, streams: &mut Vec<String>) {
     let own = api.cluster.streams();
     for name in PlanMigration::implicit_streams(application) {
-        // Events keep their offsets, so a stream with events of this cluster would block the migration.
+        // Events keep their offsets, so a stream that already has events in this cluster would block the migration.
         let is_empty_here = own.get(&name).is_none_or(|stream| stream.end.0 == 0);
         if is_empty_here && !streams.contains(&name) && streams.len() < MANIFEST_ITEMS_MAX {
             streams.push(name);

@@ -25,7 +25,8 @@ pub(super) async fn sync(
     cluster: ClusterId,
     excluded: &[String],
 ) -> Result<(), ApiError> {
-    // Before a revert, this cluster would otherwise forward its own changes to the other one.
+    // Keep the calls on this cluster. Before a revert it has a successor, to which it would otherwise forward its own
+    // changes.
     let context = &context.for_this_cluster();
     let catalog = api.fresh_catalog().await?.1;
     let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
@@ -132,13 +133,14 @@ async fn sync_rules(
     let source = source_admin.app(collections::APPLICATION).await.map_err(remote_error)?;
     let followed = |Collection { name: from, rules }| {
         let mut tables = plans.iter().flat_map(|plan| &plan.tables);
-        // Transformed documents may need other rules.
+        // Skip tables with a transform, because transformed documents may need different rules from those at the
+        // source.
         let table = tables.find(|table| table.from == from && table.program.is_empty() && table.command.is_empty())?;
         let to = table.to.clone();
         Some(Followed { from, to, rules })
     };
     let followed: Vec<Followed> = list.collections.into_iter().filter_map(followed).collect();
-    // If the operator chose the tables, they may have chosen the rules too.
+    // If the operator selected the tables, the operator may also have set their rules, so those are not replaced.
     let is_revert = catalog.cluster.service.successor().is_some();
     let replace = is_revert || plans.iter().any(|plan| plan.whole);
     takeover::adopt_rules(api, context, &source, &followed, replace).await

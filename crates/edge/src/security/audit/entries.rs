@@ -2,9 +2,10 @@
 //!
 //! An entry contains only what the audit stream shows: its kind, the required permission and a short description.
 //!
-//! The caller may be granted the permission between the node's check and apply. Where the entry has a field that the audit stream
-//! does not show, that field is invalid, so apply rejects the entry in any case. Every other entry is exactly the requested
-//! operation, so apply never accepts an operation that was not both requested and permitted.
+//! The caller may be granted the permission between the node's check and apply. If the entry has a field that the audit
+//! stream does not show, that field is deliberately set to an invalid value, so that apply always rejects the entry.
+//! Every other entry is exactly the requested operation, so apply never accepts an operation that was not both
+//! requested and permitted.
 
 use std::collections::BTreeSet;
 
@@ -80,7 +81,7 @@ impl Operation {
         let change = route.value("{change}").parse().ok().map(ChangeId);
         let setting = |value| Setting::named(route.value("{name}")).map(|setting| ChangeSetting { setting, value });
         Some(match self {
-            // These entries are the requested operation.
+            // These entries are exactly the requested operation, because the audit stream shows all of their fields.
             Operation::ChangeTls => security_plan(catalog, parse(body, "").ok()?)?,
             Operation::DisableFeed | Operation::EnableFeed => {
                 let on = self == Operation::EnableFeed;
@@ -98,7 +99,7 @@ impl Operation {
                 step: changes::step_named(route.value("{step}")).ok()?,
                 reason: String::new(),
             }),
-            // These entries are invalid.
+            // These entries are deliberately invalid, so that apply always rejects them.
             Operation::CancelTimers => no_timers(application, TimerAction::Cancel),
             Operation::RetryTimers => no_timers(application, TimerAction::Retry),
             Operation::ChangeCollections => invalid_documents_plan(catalog),
@@ -172,7 +173,8 @@ fn invalid_documents_plan(catalog: &Catalog) -> Body {
         },
         finalize: true,
     };
-    // The handler's entry is of the second kind if any collection has rules after the change. The current rules approximate that.
+    // The handler proposes `PlanWithSafeguards` if any collection has rules after the change. Use the current rules as
+    // an approximation.
     let active = catalog.active_version(DOCUMENTS);
     match active.and_then(|version| catalog.contract(DOCUMENTS, version.manifest.version)) {
         None => Body::PlanApplication(plan),
@@ -183,7 +185,8 @@ fn invalid_documents_plan(catalog: &Catalog) -> Body {
     }
 }
 
-/// Returns a plan that starts from no voters. Its flags disable the leader's fault tolerance check, which precedes the log.
+/// Returns a membership plan that is invalid because its set of current voters is empty. Its flags disable the fault
+/// tolerance check that the leader runs before it proposes the entry.
 fn invalid_members_plan(catalog: &Catalog) -> Body {
     Body::PlanMembers(PlanMembers {
         before: BTreeSet::new(),
@@ -197,7 +200,8 @@ fn invalid_members_plan(catalog: &Catalog) -> Body {
     })
 }
 
-/// Returns a registration of `node` with a version that is too long. Holding and releasing the level register each member again.
+/// Returns a registration of `node` with a version that is too long. Registrations are the entries by which a hold on
+/// the level is placed or released.
 fn invalid_registration(catalog: &Catalog, node: Option<RegisterNode>) -> Body {
     let (nonce, name) = node.map(|node| (node.nonce, node.name)).unwrap_or_default();
     Body::RegisterNode(RegisterNode {

@@ -49,7 +49,8 @@ impl Rejection<'_> {
         let Some(entry) = operation.entry(requested, &body, catalog) else {
             return Ok(());
         };
-        // A route can require more than its entry does. Apply would accept the entry from such a caller.
+        // A route can require more permissions than its entry does. Do not propose the entry if the caller has the
+        // entry's permission, because apply would accept it.
         let is_denied =
             catalog.has(Feature::Access) && !catalog.allows(principal.caller.as_ref(), &entry.required_action(catalog));
         let now = api.environment.clock.now();

@@ -41,7 +41,8 @@ impl Authenticator {
     async fn catch_up(&self) -> Result<(), ApiError> {
         let caught_up = async {
             let fresh = self.cluster.fresh().await;
-            // A cluster that takes over adopts the other one's tokens and roles just before it opens.
+            // A cluster that is taking over copies the source's tokens and roles just before it starts to serve, so
+            // wait for the takeover to be decided.
             if matches!(
                 self.cluster.catalog().cluster.service.serving,
                 Serving::TakingOver { .. }

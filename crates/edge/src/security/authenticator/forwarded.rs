@@ -97,7 +97,8 @@ impl Authenticator {
             .is_allowed();
         if let Some(named) = decode_principal(header).filter(|_| may_vouch) {
             client.principal.from = named.from;
-            // Tokens and data directories belong to one cluster.
+            // Do not accept a caller that a token or an owner secret identified, because those are valid in only one
+            // cluster.
             let is_portable = |caller: &Caller| {
                 caller.token.is_none() && caller.owner.is_none() && caller.validation_error().is_none()
             };

@@ -193,8 +193,9 @@ impl Authenticator {
         }
     }
 
-    /// Records a denial that apply will make, or would make if credentials were required. A route's own check cannot do
-    /// this, because the permission depends on the request body. Returns whether apply will deny the request.
+    /// Records that apply will deny the request, or would deny it if credentials were required. The route's permission
+    /// check cannot record this, because the permission depends on the request body. Returns whether apply will deny
+    /// the request.
     pub fn record_denial(&self, principal: &Requester, permission: &Action<'_>) -> bool {
         let (catalog, caller) = (self.cluster.catalog(), principal.caller.as_ref());
         let access = &catalog.cluster.access;

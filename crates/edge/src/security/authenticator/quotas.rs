@@ -31,7 +31,7 @@ enum QuotaKey {
 struct Account {
     connections: u64,
     bytes: u64,
-    /// The time at which all requests admitted so far are paid off at the configured rate.
+    /// The time at which all requests admitted so far would have been admitted at exactly the configured rate.
     next: Moment,
 }
 

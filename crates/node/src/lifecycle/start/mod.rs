@@ -273,7 +273,7 @@ fn maintenance_of(
 
 /// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
 /// apply the same entries, so with equal thresholds they would checkpoint at the same time and delay every log sync.
-/// With staggered thresholds, a majority is usually not checkpointing.
+/// With staggered thresholds, a majority of the members is usually not writing a checkpoint at any given time.
 fn checkpoint_after(node: NodeId) -> (usize, Duration) {
     let thirds = 3 + (node.0 % 3) as u8;
     (

@@ -1,8 +1,9 @@
 //! Protects the cluster from a node that starts from an older copy of its data directory.
 //!
-//! Such a node has forgotten entries that it acknowledged and terms that it entered. Before it joins Raft it asks the other
-//! members about both. It adopts the highest term, so that it cannot follow a deposed leader, and it does not vote until its
-//! log again holds every entry that it is known to have acknowledged. Members that are down cannot contribute.
+//! Such a node has forgotten entries that it acknowledged and terms that it entered. Before it joins Raft, it asks the
+//! other members for their terms and for the last entry that it acknowledged. It adopts the highest term, so that it
+//! cannot follow a deposed leader, and it does not vote until its log again holds every entry that it is known to have
+//! acknowledged. Members that are down cannot contribute.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +35,8 @@ pub enum CheckError {
     Vote(std::io::Error),
 }
 
-/// Exists in the data directory from the detection of an older copy until its term is certain.
+/// The name of a marker file in the data directory. The file is created when the directory is found to be an older
+/// copy, and exists until the node has established the current term.
 const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
 
 /// Peer addresses of the other members.
@@ -55,7 +57,8 @@ struct Reports {
 
 /// Restores the term from the other members, and suspends voting if the log has lost acknowledged entries.
 ///
-/// A detected copy waits until the term is certain: the member that detected it may itself be a deposed leader.
+/// If the data directory is an older copy, this waits until the current term is established, because the member that
+/// revealed the loss may itself be a deposed leader.
 ///
 /// # Errors
 /// The disk failed.
@@ -78,7 +81,7 @@ pub async fn check(
         let mut warned = false;
         loop {
             reports.query_members(environment, identity, &members).await;
-            // Followers do not track their leader's log. But a leader saves its term before it leads.
+            // Followers do not track a leader's log, but a leader saves its term first, so a lost term reveals a copy.
             let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
             let acknowledged = forgotten.map_or(reports.acknowledged, |(_, index)| {
                 reports.acknowledged.max(index).max(last.next())
@@ -91,7 +94,7 @@ pub async fn check(
                          If the other voters do not form a quorum, as in a cluster of two, run `seachange recover` on \
                          an intact member"
                 );
-                // Both are saved before waiting, because the member that detected the copy may be down at the next start.
+                // Save both before waiting: the member that revealed the loss may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;
                 lifecycle.update_metadata(|metadata| metadata.votes_from = Some(acknowledged))?;
             }

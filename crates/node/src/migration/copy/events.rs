@@ -35,7 +35,8 @@ impl Copier {
             if is_caught_up {
                 record_lag();
             }
-            // With no new events, an entry is needed only to record the first catch-up or that the fence was reached.
+            // If there are no new events, an entry is needed only to record that the stream has caught up for the first
+            // time or has reached the fence.
             if is_caught_up && progress.reached.is_some() && progress.reached >= job.fence {
                 continue;
             }
@@ -44,7 +45,7 @@ impl Copier {
                 self.check_prefix(&source, name, local, known).await?;
             }
             let (from, events) = match local.end.0 {
-                // The source trimmed the events in between before they were copied.
+                // The source trimmed the events from `own` to `start` before they were copied.
                 own if own < start => (start, Vec::new()),
                 from if is_caught_up => (from, Vec::new()),
                 from => (from, read(&source, name, from).await?),

@@ -268,9 +268,10 @@ impl Copier {
         progress: &TableProgress,
     ) -> Result<RowChanges, Error> {
         let application = &migration.plan.application;
-        // The source must retain changes from before the first row is read.
+        // The source must start retaining changes before the first row is read.
         if progress.cursor.is_empty() {
-            // This writes to the source cluster, and the client may have been created long ago.
+            // Confirm leadership again, because this writes to the source cluster and the client may have been created
+            // long ago.
             self.remote.gate.confirm().await?;
             source.switch_feed(application, &spec.from, true).await?;
         }

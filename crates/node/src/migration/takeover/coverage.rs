@@ -13,7 +13,7 @@ use crate::migration::remote;
 pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Admin) -> Result<Option<String>, Error> {
     let (cluster, excluded) = (takeover.plan.cluster, &takeover.plan.excluded);
     let mut missing = Vec::new();
-    // The list of streams is linearizable, so its index tells whether the other lists are current.
+    // The list of streams is read linearizably, so its index shows whether the other lists are current.
     let streams = source.streams().await?;
     let current = streams.index;
     let apps = source.apps().await?;

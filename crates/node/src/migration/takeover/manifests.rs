@@ -8,7 +8,7 @@ use machine::{ActiveConfig, Catalog, MigrationTable, TRANSFORM, Takeover, Versio
 
 use super::coverage::DOCUMENTS;
 
-/// The member of a collection's rules that marks it as dropped while its documents are being deleted.
+/// The JSON member in a collection's rules that marks the collection as dropped while its documents are being deleted.
 const DROPPED: &str = "/dropped";
 
 /// Returns the reason to refuse the takeover, if there is one. `source` lists the other cluster's applications.
@@ -75,7 +75,7 @@ fn collection_difference(
         (true, false) => Some(format!(
             "collection {to} was dropped at the destination. Create it again, or give it up with --leave {DOCUMENTS}.{from}"
         )),
-        // Transformed documents may need other rules.
+        // Do not compare the rules, because transformed documents may need different rules from those at the source.
         (true, true) if !table.program.is_empty() => None,
         (true, true) => {
             let indexes = source.indexes.get(from).map_or(&[][..], Vec::as_slice);
@@ -89,7 +89,7 @@ fn collection_difference(
     }
 }
 
-/// Returns whether a collection has the source's indexes, and no other unique one.
+/// Returns whether a collection has all of the source's indexes, and no additional unique index.
 fn has_indexes(catalog: &Catalog, collection: &str, source: &[IndexSpec]) -> bool {
     let active = catalog.active_version(DOCUMENTS);
     let contract = active.and_then(|active| catalog.contract(DOCUMENTS, active.manifest.version));

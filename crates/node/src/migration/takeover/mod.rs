@@ -291,8 +291,8 @@ impl TakeoverDriver {
             .propose(Body::StepTakeover(StepTakeover { change, step }))
             .await
         {
-            // The copied data is invalid. Any other rejection means that an earlier leader already took the step, and
-            // the log determines what follows.
+            // This rejection means that the copied data is invalid. Any other rejection means that an earlier leader
+            // already took the step, and the log determines what follows.
             Ok(Decision::Refused {
                 code: "takeover_invalid",
                 reason,

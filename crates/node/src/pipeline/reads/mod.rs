@@ -25,8 +25,8 @@ use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
 
-/// The longest that a linearizable read waits for log time to reach the expiry of a row. If the log does not advance, as on a full disk,
-/// the read then treats the row as expired.
+/// Maximum time that a linearizable read waits for log time to reach a row's expiry time. If log time does not advance,
+/// for example because the disk is full, the read then treats the row as expired.
 const EXPIRY_WAIT: Duration = Duration::from_millis(500);
 
 /// The result of a read at a given time.
@@ -106,8 +106,8 @@ impl Readers {
     /// Serves a read from the currently applied state.
     ///
     /// Log time advances only with entries, so rows are also hidden once the voters' clocks have passed their expiry. A
-    /// linearizable read of such a row waits for the log to decide, because a command that renews the row may be in
-    /// flight.
+    /// linearizable read of such a row waits until log time reaches the expiry time, because a command that renews the
+    /// row may be in flight.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -277,7 +277,7 @@ impl Reader {
             shared
                 .machine
                 .read_at(now, read, &shared.state, &mut self.applications, &mut self.converter);
-        // The caller retries these once the node has compiled its modules.
+        // The caller retries a read that fails with this error once the node has compiled its modules.
         if let Err(error @ ReadError::Unavailable(_)) = value {
             return Err(error);
         }

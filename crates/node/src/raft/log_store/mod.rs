@@ -97,7 +97,7 @@ impl RaftLogReader<Types> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => self.log.last().map_or(0, |(index, _)| index.0),
         };
-        // The contract tolerates purged entries at the start of the range.
+        // openraft's log reader contract allows omitting purged entries at the start of the range.
         let (mut next, end) = (to_index(from).max(self.log.first()), to_index(to));
         let mut entries = Vec::new();
         while next < end {
@@ -219,7 +219,7 @@ impl RaftLogStorage<Types> for LogStore {
             let truncated = move |result: io::Result<()>| {
                 match &result {
                     Ok(()) => flushed.set(last.unwrap_or_default()),
-                    // Entries up to `last` may have been lost with the same write, and must not be applied.
+                    // The failed write may also have lost entries up to `last`, so they must not be applied.
                     Err(_) => flushed.close(),
                 }
                 done(result);

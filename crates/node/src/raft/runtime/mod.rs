@@ -82,7 +82,7 @@ impl rand::TryRng for EnvironmentRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        // The upper half is as random as the lower.
+        // Use the upper 32 bits, which are as random as the lower 32 bits.
         Ok((self.try_next_u64()? >> 32) as u32)
     }
 
@@ -105,7 +105,7 @@ fn sleep_until(environment: &Environment, deadline: Instant) -> BoxFuture<'stati
     Box::pin(async move {
         loop {
             sleep.await;
-            // The pace may have changed during the sleep.
+            // Check the deadline again, because the clock's scale factor may have changed during the sleep.
             if pace.at(clock.now()) >= deadline.0 {
                 return;
             }

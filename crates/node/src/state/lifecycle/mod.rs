@@ -163,7 +163,8 @@ impl Lifecycle {
     /// requests a rebuild.
     pub fn diverged(&self, reason: &str) {
         let snapshots = self.0.data.join("snapshots");
-        // The removal must be durable before the rebuild is noted, or the rebuild could start from a diverged snapshot.
+        // The removal must be durable before the rebuild request is recorded. Otherwise the rebuild could start from a
+        // diverged snapshot.
         let removed = self.0.disk.remove_dir_all(&snapshots);
         match removed.and_then(|()| self.0.disk.sync_dir(&self.0.data)) {
             Ok(()) => self.damaged(reason),

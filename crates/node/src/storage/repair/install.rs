@@ -25,8 +25,8 @@ use crate::storage::error::StorageError;
 pub enum LogHandling {
     /// Keep the entries after the snapshot, if they continue from it.
     Keep,
-    /// Discard the whole log, which cannot be trusted. The vote is for the current leader, so that the node votes for
-    /// no other node in that term.
+    /// Discard the whole log, which cannot be trusted. The given vote names the current leader, so that the node votes
+    /// for no other node in that term.
     Discard(Vote),
 }
 
@@ -164,7 +164,7 @@ fn place_streams(
     bundle: &Bundle,
     header: &Header,
 ) -> Result<(), RepairError> {
-    // This node's own snapshot was made after the segments that it lists were synced.
+    // The segments that this node's own snapshot lists were synced before that snapshot was created.
     let (own, _) = snapshots.newest()?;
     let synced = own.map(|own| own.streams).unwrap_or_default();
     let (disk, directory) = (&*context.environment.disk, context.lifecycle.data().join("streams"));

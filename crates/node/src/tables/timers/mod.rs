@@ -18,11 +18,12 @@ use crate::limits::EXECUTOR_INTERVAL;
 use crate::metrics::Metrics;
 use crate::state::clocks::Clocks;
 
-/// Entries of the largest burst, which runs as many timers as an entry can hold commands.
+/// Maximum number of entries in a burst. A burst of this size runs as many timers as one entry can hold commands.
 const BURST_ENTRIES_MAX: u32 = (limits::ENTRY_COMMANDS_MAX / limits::TIMERS_OF_ENTRY_MAX) as u32;
-/// Apply time that a burst may always use. A command waits about this long for a burst.
+/// Minimum apply time budget of a burst. A command that arrives during a burst waits about this long.
 const BURST_TIME: Duration = Duration::from_millis(10);
-/// Pause once there is no backlog. It batches timers that become due one by one, and throttles a timer that keeps scheduling itself.
+/// Pause between bursts when there is no backlog. It batches timers that become due one by one, and throttles a timer
+/// that keeps scheduling itself.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn Commands>, metrics: Arc<Metrics>) {
@@ -98,8 +99,9 @@ struct Burst {
 impl Burst {
     /// Returns the number of entries for the next burst.
     ///
-    /// A burst may use [`BURST_TIME`], or as long as the last one waited for replication and for other entries. Timers therefore keep up
-    /// on a slow network or a saturated node, and at most double the latency of commands there.
+    /// The apply time budget of a burst is [`BURST_TIME`], or the time that the previous burst waited for replication
+    /// and for other entries if that is longer. Timers therefore keep up on a slow network or a saturated node, and at
+    /// most double the latency of commands there.
     fn next_size(&self, has_backlog: bool) -> u32 {
         let budget = BURST_TIME.max(self.elapsed.saturating_sub(self.applying));
         let per_entry = (self.applying / self.entries).as_nanos().max(1);

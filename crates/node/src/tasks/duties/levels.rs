@@ -9,8 +9,8 @@ use tracing::info;
 use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RAISE_LEVEL_AFTER;
 
-/// The next level, and the time at which it became possible. Each level has its own waiting period, because the members
-/// may have learned it later than the previous one.
+/// The next level, and the time at which raising to it became possible. Each level has its own waiting period, because
+/// the members may have started to support it later than the previous level.
 #[derive(Default)]
 pub(crate) struct Levels(Option<(Level, Moment)>);
 
