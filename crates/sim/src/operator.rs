@@ -65,7 +65,9 @@ pub fn package(application: &str, version: u32) -> anyhow::Result<Package> {
 ///
 /// All nodes in a process share a compiled module while one of them holds it. Otherwise every seed would compile it again.
 ///
-/// # Errors Fails if the module does not compile.
+/// # Errors
+///
+/// Fails if the module does not compile.
 pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
     static REGISTRY: LazyLock<Registry> = LazyLock::new(|| Registry::new(Vec::new()));
     if let PackagedCode::Module(bytes) = &package.code {

@@ -76,7 +76,9 @@ pub fn sync_tree(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
 /// another fsync succeeds without writing them. Only a new write makes them dirty again. The caller must validate the
 /// contents afterwards, because a page that was already evicted is rewritten with its old contents.
 ///
-/// # Errors Returns any I/O error.
+/// # Errors
+///
+/// Returns any I/O error.
 pub fn rewrite(file: &dyn File, range: Range<u64>) -> io::Result<()> {
     let mut at = range.start;
     while at < range.end {

@@ -38,10 +38,10 @@ impl Arena {
         }
     }
 
-    /// Allocates a block for `layout`. Returns null if `more` cannot provide
-    /// memory. # Safety A region returned by `more(bytes)` must be at least
-    /// `bytes` long, aligned to 16, valid forever, and not used by anything
-    /// else.
+    /// Allocates a block for `layout`. Returns null if `more` cannot provide memory.
+    ///
+    /// # Safety
+    /// A region from `more(bytes)` must be at least `bytes` long, aligned to 16, valid forever and otherwise unused.
     pub(super) unsafe fn allocate(&mut self, layout: Layout, more: impl FnOnce(usize) -> Option<Stretch>) -> *mut u8 {
         let Some(number) = size_of(layout) else {
             return ptr::null_mut();

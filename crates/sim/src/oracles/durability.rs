@@ -66,7 +66,9 @@ impl Durability {
 
     /// Checks that a successful append or a granted vote is on the sender's disk.
     ///
-    /// # Errors Fails if the acknowledged entry or the vote would not survive a power loss.
+    /// # Errors
+    ///
+    /// Fails if the acknowledged entry or the vote would not survive a power loss.
     pub fn check_message(&mut self, sender: &Machine, message: Message) -> Result<(), Finding> {
         let number = sender.number;
         if self.corrupted.contains(&number) {
@@ -119,7 +121,9 @@ impl Durability {
 
     /// Checks that a newly committed entry is on the disks of a quorum.
     ///
-    /// # Errors Fails if the entry would not survive a power loss.
+    /// # Errors
+    ///
+    /// Fails if the entry would not survive a power loss.
     pub fn check_commit(&mut self, fleet: &Fleet, founder: Number, commit: Commit) -> Result<(), Finding> {
         let damaged = self.damaged.iter().filter(|(cluster, _)| *cluster == founder);
         let mut holders: BTreeSet<NodeId> = damaged.map(|(_, node)| *node).collect();

@@ -24,7 +24,9 @@ impl IssuedSessions {
 
     /// Checks the ids recorded so far.
     ///
-    /// # Errors Reports the first id that was issued twice.
+    /// # Errors
+    ///
+    /// Reports the first id that was issued twice.
     pub fn check(&self) -> Result<(), Finding> {
         match &self.violation {
             Some(what) => Err(("unique session ids", what.clone())),

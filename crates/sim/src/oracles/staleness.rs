@@ -29,7 +29,9 @@ pub struct Staleness {
 impl Staleness {
     /// Checks a node after one of its steps.
     ///
-    /// # Errors Reports a violated invariant.
+    /// # Errors
+    ///
+    /// Reports a violated invariant.
     pub fn check(&mut self, machine: &Machine) -> Result<(), Finding> {
         let shown = machine.observed.lock();
         let (Some(cluster), Some(log)) = (&shown.cluster, &shown.log) else {

@@ -138,7 +138,9 @@ pub struct Workloads {
 impl Workloads {
     /// Starts a workload on the client machine that `environment` belongs to.
     ///
-    /// # Errors Fails if the target's addresses are invalid, which is a bug in the simulator.
+    /// # Errors
+    ///
+    /// Fails if the target's addresses are invalid, which is a bug in the simulator.
     pub fn start(
         &mut self,
         workload: Workload,
@@ -158,7 +160,9 @@ impl Workloads {
 
     /// Reports the first violated invariant.
     ///
-    /// # Errors Returns the name of the invariant and a description of the observed violation.
+    /// # Errors
+    ///
+    /// Returns the name of the invariant and a description of the observed violation.
     pub fn check(&self) -> Result<(), Finding> {
         self.checked()
             .try_for_each(|(_, status)| status.lock().result.clone().unwrap_or(Ok(())))

@@ -49,7 +49,7 @@ impl Trace {
         }
     }
 
-    /// Returns the hash and the number of all lines.
+    /// Returns the hash of the trace and its total line count.
     #[must_use]
     pub fn sum(&self) -> (u64, u64) {
         (self.hash.digest(), self.lines)

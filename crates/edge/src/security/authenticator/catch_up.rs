@@ -55,8 +55,8 @@ impl Authenticator {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ApiError::new(
                 Code::Unavailable,
-                "this node's state does not authorize these credentials, but the node is lagging or has no \
-                     leader; the request had no effect: retry here or on another node",
+                "cannot verify the credentials: this node is lagging or has no leader, so its tokens and roles may be \
+                 out of date; the request had no effect, and can be retried on this node or another",
             )),
         }
     }

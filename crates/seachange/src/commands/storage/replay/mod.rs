@@ -71,7 +71,7 @@ pub struct Arguments {
     /// Record an application's commands and results from --from-index on to a new file, for `app test`
     #[arg(long, value_name = "FILE", value_parser = home::path(), requires = "from_index", conflicts_with = "at_index")]
     pub record: Option<PathBuf>,
-    /// Application to record [default: the only one]
+    /// Application to record; required if the log has more than one
     #[arg(long, value_name = "NAME", requires = "record")]
     pub app: Option<String>,
     /// Maximum number of rows, events, or differences of each kind to print
