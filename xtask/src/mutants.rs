@@ -191,7 +191,7 @@ fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result
 /// output differs from its recording.
 fn is_violation(line: &str) -> bool {
     let of_seed = line.starts_with("seed ") && line.contains(": ");
-    of_seed || line.contains(": VIOLATION: ") || line.contains(": it prints something else than what is recorded")
+    of_seed || line.contains(": VIOLATION: ") || line.contains(": the output differs from the recorded output")
 }
 
 #[cfg(test)]
