@@ -242,8 +242,8 @@ mod tests {
     #[test]
     fn released_parts_keep_their_order() {
         let released = "cluster.id cluster.level applications changes cluster.nodes voters learners modules table_next \
-            cluster.node_next guarded removed rehearsals conversions skipped contracts contracts.transform \
-            contracts.upcasts contracts.events pins contracts.schemas contracts.differences retired kept_tables absent \
+            cluster.node_next safeguard_states removed rehearsals conversions skipped contracts contracts.transform \
+            contracts.upcasts contracts.events pins contracts.schemas contracts.differences retired retained_tables absent \
             changes cluster.settings cluster.members contracts.indexes indexes feeds contracts.moves moves expiring \
             contracts.config written cluster.service cluster.access cluster.security topics contracts.internal \
             archived group";
