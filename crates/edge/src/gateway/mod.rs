@@ -33,7 +33,7 @@ pub struct ClusterLocation {
     pub cluster: ClusterId,
     /// The HTTP addresses of its nodes, in order of preference.
     pub addresses: Vec<String>,
-    /// Whether the cluster responded to the latest check. This affects only the gateway's readiness.
+    /// Whether the cluster responded to the latest check, and had a quorum. This affects only the gateway's readiness.
     pub is_responding: bool,
 }
 

@@ -113,7 +113,7 @@ pub(crate) async fn request(
     let Upstream { address, stream } = connect.await?;
     tracing::debug!(address, hops, "forwarding to the serving cluster");
     let lost = |error: hyper::Error| {
-        let reason = format!("{address}, to which this cluster forwards requests, did not respond ({error})");
+        let reason = format!("{address}, to which the request was forwarded, did not respond ({error})");
         ApiError::new(Code::OutcomeUnknown, reason)
     };
     let (mut sender, connection) = http1::handshake::<_, Body>(TokioIo::new(stream)).await.map_err(lost)?;
@@ -126,7 +126,7 @@ pub(crate) async fn request(
     parts.extensions.clear();
     let sent = sender.send_request(Request::from_parts(parts, body));
     let Ok(response) = timeout(environment, SUCCESSOR_RESPONSE_TIME_MAX, sent).await else {
-        let reason = format!("{address}, to which this cluster forwards requests, did not respond in time");
+        let reason = format!("{address}, to which the request was forwarded, did not respond in time");
         return Err(ApiError::new(Code::OutcomeUnknown, reason));
     };
     let (mut parts, body) = response.map_err(lost)?.into_parts();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::ServedBy;
+use client::wire::{Code, ServedBy};
 use client::{Admin, Options};
 use edge::gateway::{ClusterLocation, ClusterLocator};
 use environment::Environment;
@@ -51,7 +51,9 @@ impl PollingLocator {
             let addresses = [self.seeds.as_slice(), last.addresses.as_slice()].concat();
             let next = match find(&self.environment, addresses).await {
                 Ok(next) => {
-                    if !last.is_responding || next.cluster != last.cluster {
+                    if last.is_responding && !next.is_responding {
+                        warn!(cluster = %next.cluster.name(), "the cluster has no leader with a quorum");
+                    } else if next.is_responding && (!last.is_responding || next.cluster != last.cluster) {
                         info!(cluster = %next.cluster.name(), addresses = ?next.addresses, "forwarding to the serving cluster");
                     }
                     next
@@ -83,12 +85,18 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
         let options = Options::new(addresses).named("gateway").deadline(POLL_TIMEOUT);
         let admin = Admin::new(environment.clone(), options)?;
         // A cluster without a leader cannot report a handover. The gateway then waits for that cluster.
-        if let Ok(record) = admin.handover().await
-            && record.served_by == ServedBy::Another
-        {
-            addresses = record.addresses;
-            continue;
-        }
+        let has_quorum = match admin.handover().await {
+            Ok(record) if record.served_by == ServedBy::Another => {
+                addresses = record.addresses;
+                continue;
+            }
+            Ok(_) => true,
+            // Other errors say nothing about the quorum: for example, release 0.1.0 does not have the route.
+            Err(error) => !matches!(
+                error.code(),
+                Code::NoLeader | Code::NotLeader | Code::ReadUnconfirmed | Code::Unavailable | Code::OutcomeUnknown
+            ),
+        };
         let status = admin.status().await?;
         let cluster = u64::from_str_radix(&status.cluster, 16)
             .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
@@ -99,7 +107,7 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
         return Ok(ClusterLocation {
             cluster: ClusterId(cluster),
             addresses: leader.clone().into_iter().chain(others).collect(),
-            is_responding: true,
+            is_responding: has_quorum,
         });
     }
     let reason = "cannot find the serving cluster: each cluster redirects to another one".to_owned();

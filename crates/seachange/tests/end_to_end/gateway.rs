@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use client::wire::Code;
 use client::wire::frames::{ErrorAnswer, FromClient, FromServer, Hello, HelloAnswer, MAGIC, RawFrame, Secret, decode};
+use client::wire::{Code, Problem};
 use credentials::{Files, Keeper, Purpose};
 use edge::gateway::{ClusterLocation, ClusterLocator, GatewayOptions};
 use environment::channel::mpsc;
@@ -183,6 +183,7 @@ struct MockState {
     successor: Option<String>,
     /// Whether connections are closed before their TLS handshake.
     is_down: bool,
+    lacks_quorum: bool,
     closed_connections: usize,
 }
 
@@ -237,7 +238,17 @@ impl MockNode {
         }
         let head = connection.head().await?;
         let (cluster, successor) = (format!("{CLUSTER:016x}"), state.lock().successor.clone());
+        let lacks_quorum = state.lock().lacks_quorum;
         let body = match head.line.split(' ').nth(1) {
+            // This read needs a quorum, but the status does not.
+            Some("/v1/handover") if lacks_quorum => {
+                let problem = json!(Problem::new(Code::NoLeader, "no leader")).to_string();
+                let headers = "content-type: application/problem+json\r\nconnection: close";
+                let length = problem.len();
+                let response = format!("HTTP/1.1 503 -\r\n{headers}\r\ncontent-length: {length}\r\n\r\n{problem}");
+                connection.stream.write_all(response.as_bytes()).await?;
+                return Ok(None);
+            }
             Some("/v1/handover") => json!({
                 "index": 1, "cluster": cluster, "served_by": if successor.is_some() { "another" } else { "itself" },
                 "addresses": Vec::from_iter(successor),
@@ -665,6 +676,17 @@ async fn requests_wait_for_an_unreachable_cluster() {
     gateway.node.accept().await.1.respond("done").await.unwrap();
     assert_eq!(client.response().await.1, "done");
     gateway.wait_until(async || readiness(&gateway).await == 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readiness_requires_a_quorum() {
+    let gateway = Fixture::start(&[]).await;
+    let readiness = async || gateway.call("GET /readyz", "").await.0.status();
+    assert_eq!(readiness().await, 200);
+    gateway.node.state.lock().lacks_quorum = true;
+    gateway.wait_until(async || readiness().await == 503).await;
+    gateway.node.state.lock().lacks_quorum = false;
+    gateway.wait_until(async || readiness().await == 200).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
