@@ -25,7 +25,10 @@ pub use clock::{Clock, Moment, TimedOut, timeout};
 pub use current::{enter, with_current};
 pub use disk::{Disk, Entry, File, FileLock};
 pub use host_limit::{HostLimit, HostPermit};
-pub use network::{Listener, Network, Security, Stream, Welcomed};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AcceptedConnection`")]
+pub use network::AcceptedConnection as Welcomed;
+pub use network::{AcceptedConnection, Listener, Network, Security, Stream};
 pub use pace::Pace;
 pub use system::{System, Usage, connections_allowed};
 pub use tasks::{BoxFuture, Tasks};

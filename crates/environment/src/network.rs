@@ -20,7 +20,7 @@ pub trait Listener: Send + Sync {
 }
 
 /// An accepted connection, with the peer's verified names if it has authenticated.
-pub type Welcomed = (Box<dyn Stream>, Option<Vec<String>>);
+pub type AcceptedConnection = (Box<dyn Stream>, Option<Vec<String>>);
 
 /// Cluster-wide TLS settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,7 +45,7 @@ pub trait Network: Send + Sync {
     ///
     /// # Errors
     /// Fails if the peer does not present the required credentials.
-    fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
+    fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<AcceptedConnection>> {
         Box::pin(async { Ok((stream, None)) })
     }
     /// Returns a number that changes whenever the local certificate or the trusted CAs change. Long-lived connections

@@ -9,6 +9,9 @@ mod page;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `GaugeGuard`")]
+pub use self::GaugeGuard as Held;
 pub use histogram::Histogram;
 pub use log_throttle::LogThrottle;
 #[doc(hidden)]
@@ -56,20 +59,20 @@ impl Gauge {
 
     /// Adds `count` to the gauge until the returned guard is dropped.
     #[must_use = "the gauge is decremented as soon as the guard is dropped"]
-    pub fn hold(&self, count: u64) -> Held<'_> {
+    pub fn hold(&self, count: u64) -> GaugeGuard<'_> {
         self.0.fetch_add(count, Ordering::Relaxed);
-        Held { gauge: self, count }
+        GaugeGuard { gauge: self, count }
     }
 }
 
 /// A guard that adds to a [`Gauge`] until it is dropped.
 #[derive(Debug)]
-pub struct Held<'a> {
+pub struct GaugeGuard<'a> {
     gauge: &'a Gauge,
     count: u64,
 }
 
-impl Drop for Held<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.gauge.0.fetch_sub(self.count, Ordering::Relaxed);
     }

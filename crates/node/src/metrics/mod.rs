@@ -7,7 +7,7 @@ mod peers;
 
 use std::sync::Arc;
 
-use environment::measure::{Counter, Gauge, Histogram, Rarely};
+use environment::measure::{Counter, Gauge, Histogram, LogThrottle};
 use environment::{Clock, Moment};
 use machine::{Entry, FailureCode, Index, NodeId, Outcome, Output, SubmitError};
 use tracing::{debug, error, info, warn};
@@ -65,7 +65,7 @@ pub struct RejectionMetrics {
     pub too_large: Counter,
     pub unavailable: Counter,
     pub disk_full: Counter,
-    overload: Rarely,
+    overload: LogThrottle,
 }
 
 /// Election metrics.
@@ -144,7 +144,7 @@ impl Metrics {
                 too_large: Counter::default(),
                 unavailable: Counter::default(),
                 disk_full: Counter::default(),
-                overload: Rarely::every(OVERLOAD_WARNING_INTERVAL),
+                overload: LogThrottle::every(OVERLOAD_WARNING_INTERVAL),
             },
             raft: RaftMetrics::default(),
             peers: PeerMetricsMap::default(),

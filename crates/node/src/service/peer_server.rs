@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use environment::channel::{Semaphore, mpsc};
-use environment::measure::Rarely;
+use environment::measure::LogThrottle;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
 use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};
@@ -61,7 +61,7 @@ impl Server {
         let permits = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
         let (handshakes, throttle) = (
             HostLimit::new(PEER_HANDSHAKES_MAX),
-            Arc::new(Rarely::every(LOG_INTERVAL)),
+            Arc::new(LogThrottle::every(LOG_INTERVAL)),
         );
         loop {
             // The semaphore is never closed, so a permit becomes available as soon as a connection ends.
@@ -98,7 +98,7 @@ impl Server {
         }
     }
 
-    fn log_connection_error(&self, from: SocketAddr, error: &io::Error, throttle: &Rarely) {
+    fn log_connection_error(&self, from: SocketAddr, error: &io::Error, throttle: &LogThrottle) {
         if error.kind() == io::ErrorKind::StorageFull {
             // The leader retries continuously, and a full disk is logged where it is detected.
             debug!(%from, %error, "a connection on the peer port ended");
