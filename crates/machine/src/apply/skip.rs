@@ -74,7 +74,8 @@ impl Machine {
         &mut self,
         index: Index,
         payload: &[u8],
-        (by, skip): (Index, &SkipEntry),
+        by: Index,
+        skip: &SkipEntry,
         level_max: Level,
     ) -> Result<Output, Stop> {
         if let Some(reason) = self.level_unknown(level_max) {
@@ -227,7 +228,7 @@ mod tests {
         let mut machine = machine();
         let payload = entry(&[None, Some(1)]);
         let replies = machine
-            .skip(Index(7), &payload, (Index(9), &decision(7)), LEVEL_MAX)
+            .skip(Index(7), &payload, Index(9), &decision(7), LEVEL_MAX)
             .map(outcomes);
         let replies = replies.expect("the entry should be skipped");
         assert!(replies.len() == 2 && replies.iter().all(is_skipped), "{replies:?}");
@@ -251,7 +252,7 @@ mod tests {
     fn skip_affects_digest() {
         let digest = |claims: &[Option<u64>], by: u64| {
             let mut machine = machine();
-            let skipped = machine.skip(Index(7), &entry(claims), (Index(by), &decision(7)), LEVEL_MAX);
+            let skipped = machine.skip(Index(7), &entry(claims), Index(by), &decision(7), LEVEL_MAX);
             skipped.expect("the entry should be skipped");
             machine.digest()
         };
@@ -265,7 +266,7 @@ mod tests {
         let requests = entry(&[None]);
         for payload in [&b"\xff\xff"[..], &requests[..requests.len() - 1], &[]] {
             let mut machine = machine();
-            let output = machine.skip(Index(7), payload, (Index(9), &decision(7)), LEVEL_MAX);
+            let output = machine.skip(Index(7), payload, Index(9), &decision(7), LEVEL_MAX);
             let refused = matches!(
                 output,
                 Ok(Output::Decision(Decision::Refused {
@@ -281,7 +282,7 @@ mod tests {
     #[test]
     fn skip_decision_detects_divergence() {
         let mut machine = machine();
-        let skipped = machine.skip(Index(7), &entry(&[None]), (Index(9), &decision(7)), LEVEL_MAX);
+        let skipped = machine.skip(Index(7), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
         skipped.expect("the entry should be skipped");
         let done = Decision::Done { index: Index(9) };
         assert_eq!(machine.skip_decided(Index(9), &decision(7)), Ok(done));
@@ -308,7 +309,7 @@ mod tests {
             ),
             "{applied:?}"
         );
-        let other = machine.skip(Index(8), &entry(&[None]), (Index(9), &decision(7)), LEVEL_MAX);
+        let other = machine.skip(Index(8), &entry(&[None]), Index(9), &decision(7), LEVEL_MAX);
         assert!(matches!(other, Err(Stop::Halt(_))), "{other:?}");
     }
 
@@ -316,7 +317,7 @@ mod tests {
     fn skip_parks_at_unsupported_level() {
         let mut machine = machine();
         machine.catalog_mut().cluster.level = Level(2);
-        let parked = machine.skip(Index(7), &entry(&[None]), (Index(9), &decision(7)), Level(1));
+        let parked = machine.skip(Index(7), &entry(&[None]), Index(9), &decision(7), Level(1));
         assert!(matches!(parked, Err(Stop::Park(_))), "{parked:?}");
         assert_eq!(machine.applied(), Index(6));
     }

@@ -357,7 +357,7 @@ impl Applier {
         let output = match self.queue.skip_of(index) {
             Some((by, skip)) => self
                 .quarantine
-                .skip(index, by, || machine.skip(index, payload, (by, &skip), self.level_max))?,
+                .skip(index, by, || machine.skip(index, payload, by, &skip, self.level_max))?,
             None => self
                 .quarantine
                 .guard(index, || machine.apply(index, payload, &mut world))?,

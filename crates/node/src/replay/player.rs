@@ -108,7 +108,7 @@ impl Player {
             level_max: LEVEL_MAX,
         };
         let output = match self.skips.get(&index) {
-            Some((by, skip)) => self.machine.skip(index, payload, (*by, skip), LEVEL_MAX)?,
+            Some((by, skip)) => self.machine.skip(index, payload, *by, skip, LEVEL_MAX)?,
             None => self.machine.apply(index, payload, &mut world)?,
         };
         Ok((output, txn.into_events().collect()))

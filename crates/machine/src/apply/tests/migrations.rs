@@ -39,7 +39,8 @@ impl Run {
     fn take(
         &mut self,
         change: ChangeId,
-        (after, next): (&str, &str),
+        after: &str,
+        next: &str,
         rows: &[(&str, Option<&str>)],
         reached: Option<u64>,
     ) -> String {
@@ -77,7 +78,7 @@ impl Run {
 /// Migrates rows into table `notes`, up to the first that is refused.
 pub(super) fn import(run: &mut Run, rows: &[(&str, Option<&str>)]) {
     let change = run.migrating(plan(1, false));
-    assert_eq!(run.take(change, ("", "end"), rows, None), "");
+    assert_eq!(run.take(change, "", "end", rows, None), "");
 }
 
 #[test]
@@ -85,11 +86,11 @@ fn batches_are_imported_exactly_once() {
     let mut run = Run::with_notes(&[("a", "here"), ("b", "same")]);
     let change = run.migrating(plan(1, false));
     let rows = [("a", Some("there")), ("b", Some("same")), ("c", Some("new"))];
-    assert_eq!(run.take(change, ("", "r1"), &rows, None), "");
+    assert_eq!(run.take(change, "", "r1", &rows, None), "");
     // A former leader repeats a batch, and sends another one out of order.
-    assert_eq!(run.take(change, ("", "r1"), &rows, None), "no_filling");
-    assert_eq!(run.take(change, ("r2", "r3"), &rows, None), "no_filling");
-    assert_eq!(run.take(change, ("r1", "c1"), &[("c", None), ("x", None)], Some(9)), "");
+    assert_eq!(run.take(change, "", "r1", &rows, None), "no_filling");
+    assert_eq!(run.take(change, "r2", "r3", &rows, None), "no_filling");
+    assert_eq!(run.take(change, "r1", "c1", &[("c", None), ("x", None)], Some(9)), "");
     let (stage, one) = run.arrived(change);
     assert_eq!(
         (stage, one.read, one.written, one.deleted, one.reached),
@@ -98,7 +99,7 @@ fn batches_are_imported_exactly_once() {
     let notes = run.table("notes");
     assert_eq!((notes["a"].as_str(), notes.len()), ("there", 2));
     assert_eq!(run.machine.digest().rows, run.summed());
-    assert_eq!(run.take(change, ("c1", "c2"), &rows, None), "no_filling");
+    assert_eq!(run.take(change, "c1", "c2", &rows, None), "no_filling");
 }
 
 #[test]
@@ -115,7 +116,7 @@ fn whole_application_import_blocks_commands() {
     };
     let reply = run.request(None, "put", "a own");
     assert_eq!(reply.outcome, Outcome::Failed(refused.into()));
-    assert_eq!(run.take(change, ("", "c1"), &[("b", Some("two"))], Some(9)), "");
+    assert_eq!(run.take(change, "", "c1", &[("b", Some("two"))], Some(9)), "");
     assert_eq!(run.step(change, Step::Abort), "done");
     let reply = run.request(None, "put", "a own");
     assert!(matches!(reply.outcome, Outcome::Applied(_)));
@@ -127,11 +128,11 @@ fn failed_row_blocks_import_until_skipped() {
     let mut run = Run::with_notes(&[]);
     let change = run.migrating(plan(1, true));
     let rows = [("a", Some("one")), ("", Some("no key")), ("b", Some("two"))];
-    assert_eq!(run.take(change, ("", "r1"), &rows, Some(7)), "");
+    assert_eq!(run.take(change, "", "r1", &rows, Some(7)), "");
     let (stage, one) = run.arrived(change);
     assert_eq!((stage, one.read, one.reached), (Stage::Preparing, 1, None));
     assert!(one.stuck.is_some_and(|row| !row.reason.is_empty()));
-    assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "no_filling");
+    assert_eq!(run.take(change, "a", "r1", &rows[1..], Some(7)), "no_filling");
     let control = ControlMigration {
         change,
         paused: Some(false),
@@ -143,7 +144,7 @@ fn failed_row_blocks_import_until_skipped() {
         run.control(Body::ControlMigration(control)),
         Decision::Done { .. }
     ));
-    assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "");
+    assert_eq!(run.take(change, "a", "r1", &rows[1..], Some(7)), "");
     let (stage, one) = run.arrived(change);
     assert_eq!((stage, one.read, one.left_out), (Stage::Ready, 3, 1));
     assert_eq!(run.table("notes").len(), 2);
@@ -205,7 +206,7 @@ fn rows_can_be_imported_through_a_command() {
     by_command.tables[0].command = "put".into();
     let change = run.migrating(by_command);
     assert_eq!(
-        run.take(change, ("", "c1"), &[("a", Some("7")), ("b", None)], Some(3)),
+        run.take(change, "", "c1", &[("a", Some("7")), ("b", None)], Some(3)),
         ""
     );
     let (stage, one) = run.arrived(change);
@@ -226,7 +227,7 @@ fn migration_cannot_send_an_internal_command() {
     let upgrade = run.switched(2, 1, &[]);
     let migration = run.migrating(by_command);
     assert_eq!(run.step(upgrade, Step::Revert), "done");
-    assert_eq!(run.take(migration, ("", "c1"), &[("a", Some("7"))], Some(3)), "");
+    assert_eq!(run.take(migration, "", "c1", &[("a", Some("7"))], Some(3)), "");
     assert!(run.arrived(migration).1.stuck.is_some());
     assert!(run.table("notes").is_empty());
 }

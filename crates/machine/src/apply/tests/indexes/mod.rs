@@ -17,7 +17,7 @@ fn index(name: &str, field: &str, unique: bool) -> TableIndex {
 }
 
 impl Run {
-    fn plan_indexed(&mut self, (version, shape, converts): (u32, u16, &[u16]), indexes: &[TableIndex]) -> Decision {
+    fn plan_indexed(&mut self, version: u32, shape: u16, converts: &[u16], indexes: &[TableIndex]) -> Decision {
         let contract = Contract {
             indexes: indexes.to_vec(),
             ..Contract::default()
@@ -37,7 +37,8 @@ impl Run {
 
     /// Plans a version, and reports every voter as ready.
     fn prepared(&mut self, version: (u32, u16, &[u16]), indexes: &[TableIndex]) -> ChangeId {
-        let Decision::Planned(change) = self.plan_indexed(version, indexes) else {
+        let (version, shape, converts) = version;
+        let Decision::Planned(change) = self.plan_indexed(version, shape, converts, indexes) else {
             panic!("the plan was rejected");
         };
         self.ready(1, change);
@@ -359,7 +360,7 @@ fn shape_change_maintains_old_and_new_index() {
 #[test]
 fn indexes_require_level_2() {
     let mut run = Run::new();
-    let refused = run.plan_indexed((1, 1, &[]), &[index("owner", "/owner", false)]);
+    let refused = run.plan_indexed(1, 1, &[], &[index("owner", "/owner", false)]);
     assert!(
         matches!(
             refused,
