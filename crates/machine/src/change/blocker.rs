@@ -269,10 +269,9 @@ impl fmt::Display for BlockerKind {
             BlockerKind::Arrival { pending: ahead } => ahead.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
             BlockerKind::Secured { node, reason } => unsecured(formatter, node, reason),
-            BlockerKind::Release { node } => write!(
-                formatter,
-                "the level is held by {node}: release the hold (seachange level release)"
-            ),
+            BlockerKind::Release { .. } => {
+                formatter.write_str("the level is held: release the hold with `seachange level release`")
+            }
             BlockerKind::Binary { node, level_max } => write!(
                 formatter,
                 "{node} runs a binary that supports levels up to {level_max}: upgrade it, or, if it is permanently \

@@ -66,7 +66,8 @@ fn held_level_is_reported_as_unsupported() {
     for hold in holding {
         run.control(Body::RegisterNode(hold));
     }
-    assert_eq!(run.blockers([]), Some([1, 2].map(|node| Some(NodeId(node))).into()));
+    // The hold is reported once, although both members record it.
+    assert_eq!(run.blockers([]), Some(vec![Some(NodeId(1))]));
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Err("level_unknown_to_member"));
     assert!(
         run.machine.catalog().hold_level().is_empty(),

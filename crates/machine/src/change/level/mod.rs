@@ -54,6 +54,11 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
         })
     };
     let mut blockers: Vec<Blocker> = members().filter_map(blocker).collect();
+    // A hold is recorded for each member, but one request releases it for all of them, so it is reported once.
+    let mut is_reported = false;
+    blockers.retain(|blocker| {
+        !matches!(blocker.kind, BlockerKind::Release { .. }) || !std::mem::replace(&mut is_reported, true)
+    });
     if !leaves_majority(catalog, without) {
         blockers.push(Blocker {
             node: None,
