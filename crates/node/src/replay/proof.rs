@@ -1,9 +1,8 @@
 //! The production digests against which a replay is verified.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use machine::{CheckpointMeta, Index, NodeId, StateDigest};
+use machine::{Catalog, CheckpointMeta, Index, NodeId, StateDigest};
 use store::snapshot::Header;
 
 /// All sources of production digests, except the reports in the log.
@@ -57,34 +56,26 @@ impl Proof {
     pub fn is_equal(&self) -> bool {
         self.theirs == self.ours && self.streams_equal
     }
-}
 
-impl fmt::Display for Proof {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Proof {
-            index,
-            witness,
-            theirs,
-            ours,
-            ..
-        } = self;
-        match witness {
+    /// Describes the comparison. A reporting node is shown by name if `catalog` has it, and otherwise by id.
+    #[must_use]
+    pub fn describe(&self, catalog: &Catalog) -> String {
+        let (index, theirs, ours) = (self.index, self.theirs, self.ours);
+        let source = match self.witness {
             Witness::Node { node, reported } => {
-                write!(
-                    formatter,
-                    "before entry {index}, reported by node {node} in entry {reported}"
-                )?;
+                let name = catalog.node_name(node);
+                format!("before entry {index}, reported by {name} in entry {reported}")
             }
-            Witness::Snapshot => write!(formatter, "at entry {index}, according to its snapshot")?,
-            Witness::Checkpoint => write!(formatter, "at entry {index}, according to the node's checkpoint")?,
-            Witness::Requested => write!(formatter, "at entry {index}, reported by the node when it was copied")?,
-        }
+            Witness::Snapshot => format!("at entry {index}, according to its snapshot"),
+            Witness::Checkpoint => format!("at entry {index}, according to the node's checkpoint"),
+            Witness::Requested => format!("at entry {index}, reported by the node when it was copied"),
+        };
         if self.is_equal() {
-            write!(formatter, ": equal ({ours})")
+            format!("{source}: equal ({ours})")
         } else if theirs == ours {
-            write!(formatter, ": NOT EQUAL: the streams have different end offsets")
+            format!("{source}: NOT EQUAL: the streams have different end offsets")
         } else {
-            write!(formatter, ": NOT EQUAL: {theirs} in production, {ours} in the replay")
+            format!("{source}: NOT EQUAL: {theirs} in production, {ours} in the replay")
         }
     }
 }

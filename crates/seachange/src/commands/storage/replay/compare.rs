@@ -57,7 +57,7 @@ pub fn run(
     let mut tally = Tally::default();
     while let Some(compared) = both.step().map_err(|error| explain(&error))? {
         tally.record_step(&compared.real);
-        show.step(&compared.real, at)?;
+        show.step(&compared.real, at, both.real().catalog())?;
         found.entry(compared.real.replies.len(), &compared.outcomes, &compared.events)?;
     }
     found.tables(&both.tables(samples_max).map_err(|error| explain(&error))?)?;

@@ -15,7 +15,7 @@ use client::wire::{EventRecord, Row};
 use environment::channel::oneshot;
 use environment::{Environment, Moment};
 use host::Registry;
-use machine::{Failure, Index, Outcome, Read, ReadValue, RequestView};
+use machine::{Catalog, Failure, Index, Outcome, Read, ReadValue, RequestView};
 use node::replay::{Archive, Checkpointed, Error, Proof, Replay, Source, Step, Witness};
 use serde_json::json;
 use store::state::{Backend, FjallBackend, FjallOptions};
@@ -256,7 +256,7 @@ impl Arguments {
                 if proof.witness != Witness::Snapshot {
                     tally.record_proof(proof);
                 }
-                show.proof(&proof)?;
+                show.proof(&proof, replay.catalog())?;
             }
         }
         let mut taking = Recorder::new(self)?;
@@ -264,11 +264,12 @@ impl Arguments {
         while let Some(step) = replay.step().map_err(|error| explain(&error))? {
             tally.record_step(&step);
             taking.record(&step, &replay)?;
-            show.step(&step, from.unwrap_or_default())?;
+            show.step(&step, from.unwrap_or_default(), replay.catalog())?;
             self.keep_events(step, &mut last_events);
         }
         let not_reached = archive.reported_after(replay.applied());
         show.end(&tally, &replay, not_reached, seconds(environment, started))?;
+        let catalog = Arc::clone(replay.catalog());
         if let Some(package) = &self.package {
             // The comparison also checks its final digests against production.
             let proofs = compare::run(self, package, replay, &archive, &show)?;
@@ -280,7 +281,7 @@ impl Arguments {
             self.print_table(&mut replay)?;
             self.print_events(&last_events, &replay)?;
         }
-        conclude(&tally)
+        conclude(&tally, &catalog)
     }
 
     fn check(&self) -> anyhow::Result<()> {
@@ -414,12 +415,13 @@ fn seconds(environment: &Environment, started: Moment) -> f64 {
 }
 
 /// Returns an error if any digest differs from production.
-fn conclude(tally: &Tally) -> anyhow::Result<()> {
+fn conclude(tally: &Tally, catalog: &Catalog) -> anyhow::Result<()> {
     let Some(first) = &tally.unequal else { return Ok(()) };
     let what = format!(
-        "replay does not match production: {} of {} digests differ, the first {first}",
+        "replay does not match production: {} of {} digests differ, the first {}",
         tally.unequal_count,
-        tally.unequal_count + tally.equal
+        tally.unequal_count + tally.equal,
+        first.describe(catalog)
     );
     let remedy = "Replay the data of another member too. If its digests match, this node's data is wrong, and `seachange \
          rebuild` replaces it. If no member's digests match, the binary or the application differs from the one that \
@@ -501,7 +503,9 @@ mod tests {
             firsts: Vec::new(),
             proofs,
         });
-        conclude(&tally).err().map(|error| error.to_string())
+        conclude(&tally, &Catalog::default())
+            .err()
+            .map(|error| error.to_string())
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use client::wire::{CommandOutcome, CommandReply};
-use machine::{Decision, Index, Outcome, Version};
+use machine::{Catalog, Decision, Index, Outcome, Version};
 use node::replay::{Archive, First, Proof, Replay, RuleChange, Step, Witness};
 use serde_json::{Value, json};
 
@@ -71,9 +71,9 @@ impl Printer {
             start => format!("from the snapshot at entry {}", output::grouped(start.0)),
         };
         output::line(format!(
-            "replaying node {} of cluster {cluster} {begins} to entry {}; the last entry known to be committed \
+            "replaying {} of cluster {cluster} {begins} to entry {}; the last entry known to be committed \
                  is {}",
-            archive.node(),
+            replay.catalog().node_name(archive.node()),
             output::grouped(last.0),
             output::grouped(archive.committed().0)
         ))
@@ -81,7 +81,7 @@ impl Printer {
 
     /// Prints an entry's rule changes, first commands and digest comparisons. Before `from`, only digest mismatches are
     /// printed.
-    pub fn step(&self, step: &Step, from: Index) -> anyhow::Result<()> {
+    pub fn step(&self, step: &Step, from: Index, catalog: &Catalog) -> anyhow::Result<()> {
         for rule in step.rules.iter().filter(|rule| rule.index >= from) {
             self.rule(rule)?;
         }
@@ -93,7 +93,7 @@ impl Printer {
             .iter()
             .filter(|proof| step.index >= from || !proof.is_equal())
         {
-            self.proof(proof)?;
+            self.proof(proof, catalog)?;
         }
         Ok(())
     }
@@ -173,9 +173,9 @@ impl Printer {
     }
 
     /// Prints the comparison of a digest with production's.
-    pub fn proof(&self, proof: &Proof) -> anyhow::Result<()> {
+    pub fn proof(&self, proof: &Proof, catalog: &Catalog) -> anyhow::Result<()> {
         if !self.json {
-            return output::line(format!("digest {proof}"));
+            return output::line(format!("digest {}", proof.describe(catalog)));
         }
         let (witness, node) = match proof.witness {
             Witness::Node { node, .. } => ("node", Some(node.0)),
