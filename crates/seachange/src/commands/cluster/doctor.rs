@@ -67,6 +67,7 @@ impl Arguments {
             .collect();
         let remarks = notices(&report, &findings);
         if self.cluster.json {
+            let remarks: Vec<String> = missing_leader(&report).into_iter().chain(remarks).collect();
             output::json(&json!({"nodes": nodes, "findings": findings, "remarks": remarks}))?;
         } else {
             output::line(describe(&report, &findings, remarks))?;
@@ -111,6 +112,13 @@ fn diagnose(node: &MemberMetrics, findings: &[HealthFinding]) -> Option<Diagnosi
     })
 }
 
+/// Returns the finding that no leader has a quorum. It is reported separately, because any other problem of a node
+/// takes precedence in that node's diagnosis.
+fn missing_leader(report: &HealthReport) -> Option<String> {
+    let finding = report.findings.iter().find(|it| it.code == HealthCode::NoLeader);
+    finding.map(health::summary)
+}
+
 /// Returns the high latencies of the nodes that have no diagnosis.
 fn notices(report: &HealthReport, diagnoses: &[Diagnosis]) -> Vec<String> {
     let latencies = report.findings.iter().filter(|it| it.code == HealthCode::HighLatency);
@@ -143,7 +151,7 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
     let bytes = |bytes: Option<f64>| bytes.map_or_else(|| "-".to_owned(), format::bytes);
     for node in &report.metrics {
         let role = match (node.answers, node.leads) {
-            (false, _) => "silent",
+            (false, _) => "UNREACHABLE",
             (true, true) => "leader",
             (true, false) => "follower",
         };
@@ -162,7 +170,12 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
             bytes(node.memory_bytes),
         ]);
     }
-    let summary: Vec<String> = diagnoses.iter().map(|it| it.text.clone()).chain(notices).collect();
+    let causes = diagnoses.iter().map(|it| it.text.clone());
+    let summary: Vec<String> = missing_leader(report)
+        .into_iter()
+        .chain(causes)
+        .chain(notices)
+        .collect();
     let summary = match summary[..] {
         [] => "No problems found: no node exceeds a threshold.".to_owned(),
         [..] => summary.join("\n"),
@@ -173,8 +186,8 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
     } else {
         ""
     };
-    let ahead = health::log_time_notice(&report.findings).map_or_else(String::new, |text| format!("{text}\n"));
-    format!("{table}\n{note}\n{ahead}{summary}")
+    let ahead = health::log_time_notice(&report.findings).map_or_else(String::new, |text| format!("\n{text}"));
+    format!("{table}\n{note}\n{summary}{ahead}")
 }
 
 #[cfg(test)]
@@ -209,6 +222,27 @@ mod tests {
             it.members[2].metrics = Some(Scrape::read(page));
         });
         assert_eq!(causes, [(1, "elections"), (2, "unreachable"), (3, "disk_space")]);
+    }
+
+    #[test]
+    fn lost_quorum_is_reported_first() {
+        assert_eq!(missing_leader(&report(|_| {})), None);
+        let report = report(|it| {
+            for position in [1, 2] {
+                stop(it, position);
+                it.members[position].readiness = None;
+            }
+            let response = json!({"ok": false, "reason": "why", "leader": false, "code": "no_leader"});
+            it.members[0].readiness = serde_json::from_value(response).unwrap();
+            let page = "seachange_disk_free_bytes 1\nseachange_disk_total_bytes 100";
+            it.members[0].metrics = Some(Scrape::read(page));
+            it.baseline = Some((it.members.clone(), Duration::ZERO));
+        });
+        let diagnosis = diagnose(&report.metrics[0], &report.findings).unwrap();
+        assert_eq!(diagnosis.cause, "disk_space");
+        let expected = format!("\n\n{}\n{}", missing_leader(&report).unwrap(), diagnosis.text);
+        let text = describe(&report, &[diagnosis], Vec::new());
+        assert!(text.ends_with(&expected), "{text}");
     }
 
     #[test]
