@@ -261,12 +261,15 @@ pub fn explain(error: client::Error) -> CliError {
         client::Error::Invalid(_) => Exit::Usage,
     };
     let remedy = match (exit, code) {
-        (Exit::Unreachable, Code::NoLeader | Code::ReadUnconfirmed) => {
+        (Exit::Unreachable, _) if lacks_leader(&error) => {
             "A majority of the voters must be running. `seachange status` shows which are."
         }
         // The client reports a failed TLS handshake like any other failed connection.
         (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
             "Check --ca and --certificate. `seachange cert show FILE` shows the contents of a certificate file."
+        }
+        (Exit::Unreachable, _) if node_code(&error).is_some() => {
+            "A node responded, but cannot serve the request now. Check the cluster with `seachange status`."
         }
         (Exit::Unreachable, _) => "Start a node (seachange serve), or specify the address of a running node with --at.",
         (Exit::OutcomeUnknown, _) => "Check whether the request took effect before you send it again.",
@@ -288,9 +291,33 @@ pub fn explain(error: client::Error) -> CliError {
     };
     let message = match &error {
         client::Error::Problem(problem) => describe(problem),
+        client::Error::Unavailable(_) => client::Error::Unavailable(reason(&error)).to_string(),
         other => other.to_string(),
     };
     CliError::new(exit, message, remedy).with_code(code.name())
+}
+
+/// Returns the error code with which a node responded, if one did. If a request times out after retries, the client
+/// reports the last code only at the end of its message.
+fn node_code(error: &client::Error) -> Option<&str> {
+    match error {
+        client::Error::Problem(problem) => Some(problem.code.name()),
+        client::Error::Unavailable(cause) => trailing_code(cause),
+        client::Error::OutcomeUnknown(_) | client::Error::Unreadable { .. } | client::Error::Invalid(_) => None,
+    }
+}
+
+/// Returns whether a node responded, but no leader with a quorum served the request.
+fn lacks_leader(error: &client::Error) -> bool {
+    let codes = [Code::NotLeader, Code::NoLeader, Code::ReadUnconfirmed];
+    codes.into_iter().any(|code| node_code(error) == Some(code.name()))
+}
+
+/// Returns the error code in parentheses at the end of a message, if there is one.
+fn trailing_code(message: &str) -> Option<&str> {
+    let (_, word) = message.strip_suffix(')')?.rsplit_once(" (")?;
+    let is_code = word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    is_code.then_some(word)
 }
 
 /// Formats a problem with exactly one error code.
@@ -302,12 +329,7 @@ fn describe(problem: &Problem) -> String {
         problem.code,
         Code::ChangeRefused | Code::TooLarge | Code::ModuleIncomplete | Code::Unavailable
     );
-    let is_code = |word: &str| word.contains('_') && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    let suffix = problem
-        .detail
-        .strip_suffix(')')
-        .and_then(|detail| detail.rsplit_once(" ("));
-    if is_general && suffix.is_some_and(|(_, word)| is_code(word)) {
+    if is_general && trailing_code(&problem.detail).is_some_and(|code| code.contains('_')) {
         problem.detail.clone()
     } else {
         problem.to_string()
@@ -319,6 +341,10 @@ fn describe(problem: &Problem) -> String {
 #[must_use]
 pub fn reason(error: &client::Error) -> String {
     match error {
+        // The node's advice to send the request to the leader does not apply: the client has already tried that.
+        client::Error::Unavailable(cause) if trailing_code(cause) == Some(Code::NotLeader.name()) => {
+            "a node responded, but no leader accepted the request in time".to_owned()
+        }
         client::Error::Unavailable(cause) | client::Error::OutcomeUnknown(cause) => cause.clone(),
         client::Error::Problem(problem) => describe(problem),
         client::Error::Unreadable { .. } | client::Error::Invalid(_) => error.to_string(),
@@ -385,6 +411,21 @@ mod tests {
         ] {
             let error = explain(client::Error::Problem(Box::new(Problem::new(code, detail))));
             assert_eq!((error.code, error.what.as_str()), (code.name(), expected));
+        }
+    }
+
+    #[test]
+    fn remedy_depends_on_whether_a_node_responded() {
+        for (last, remedy) in [
+            ("send it to the leader (not_leader)", "A majority"),
+            ("no leader is known (no_leader)", "A majority"),
+            ("the node is shutting down (unavailable)", "A node responded"),
+            ("Connection refused (os error 111)", "Start a node"),
+        ] {
+            let error = explain(client::Error::Unavailable(format!("the last error was: {last}")));
+            assert_eq!((error.exit, error.code), (Exit::Unreachable, "unavailable"));
+            assert!(error.remedy.starts_with(remedy), "{error}");
+            assert!(!error.what.contains("send it to the leader"), "{error}");
         }
     }
 
