@@ -91,8 +91,8 @@ impl fmt::Display for Caution {
         match self {
             Caution::Halves { one, other } => write!(
                 formatter,
-                "the number of voters is even: if {} are partitioned from {}, neither side has a quorum; a cluster \
-                 with one voter fewer tolerates the same number of failures",
+                "the number of voters is even: if a network partition separates {} from {}, neither side has a quorum; \
+                 a cluster with one voter fewer tolerates the same number of failures",
                 join_names(one),
                 join_names(other)
             ),
@@ -350,7 +350,7 @@ mod tests {
         assert!(
             halves[0]
                 .to_string()
-                .contains("node 1 and node 3 are partitioned from node 2 and node 4"),
+                .contains("separates node 1 and node 3 from node 2 and node 4"),
             "{}",
             halves[0]
         );

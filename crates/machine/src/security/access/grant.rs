@@ -213,8 +213,8 @@ impl fmt::Display for Grant {
 pub enum ParseGrantError {
     /// The first word is not a known right.
     #[error(
-        "unknown right {0:?}: the rights are see, read, query, send, follow, consume, produce, create, manage, \
-         change, operate, administer and vouch"
+        "unknown permission {0:?}: the permissions are see, read, query, send, follow, consume, produce, create, \
+         manage, change, operate, administer and vouch"
     )]
     Right(String),
     /// The grant has more patterns than its right accepts.

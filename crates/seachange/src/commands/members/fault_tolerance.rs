@@ -23,12 +23,16 @@ pub fn show(tolerance: &MembersOutlook, json: bool) -> anyhow::Result<()> {
 
 fn text(tolerance: &MembersOutlook) -> String {
     let row = |step: &MembersStep| {
-        let voters = step.voters.iter().map(|voters| voters.join(" ")).collect::<Vec<_>>();
+        let voters = step.voters.iter().map(|voters| voters.join(", ")).collect::<Vec<_>>();
+        let voters = match &voters[..] {
+            [old, new] => format!("old: {old}; new: {new}"),
+            sets => sets.join("; "),
+        };
         let may_fail = match step.may_fail {
             Some(more) => format!("{more} more may fail"),
             None => "unavailable: no quorum".to_owned(),
         };
-        vec![step.when.clone(), voters.join(" and "), may_fail]
+        vec![step.when.clone(), voters, may_fail]
     };
     let rows: Vec<_> = tolerance.steps.iter().map(row).collect();
     let cautions = tolerance.cautions.iter().map(|caution| caution.what.clone());
@@ -66,9 +70,9 @@ mod tests {
             }],
             refused: None,
         };
-        let expected = "before  a b c            0 more may fail\n\
-                        during  a b c and a b d  unavailable: no quorum\n\
-                        after   a b d            1 more may fail\n\
+        let expected = "before  a, b, c                     0 more may fail\n\
+                        during  old: a, b, c; new: a, b, d  unavailable: no quorum\n\
+                        after   a, b, d                     1 more may fail\n\
                         mind the zones";
         assert_eq!(text(&tolerance), expected);
     }

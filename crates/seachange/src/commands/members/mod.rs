@@ -7,7 +7,7 @@ pub mod roll;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{AnyChange, Member, MemberList, MemberRequest, MembersRequest, Stage};
+use client::wire::{AnyChange, Code, Member, MemberList, MemberRequest, MembersRequest, Stage};
 use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, explain};
@@ -182,12 +182,7 @@ impl Command {
                 change(flags, &environment, |members| replace(&members, &old, &new)).await
             }
             Command::Promote(MemberArguments { member, flags }) => {
-                let with = |members: Vec<Member>| {
-                    let mut voters = ids(members.iter().filter(|member| member.voter));
-                    voters.push(find_member(&members, &member)?.node.to_string());
-                    Ok(voters_request(voters))
-                };
-                change(flags, &environment, with).await
+                change(flags, &environment, |members| promote(&members, &member)).await
             }
             Command::Demote(MemberArguments { member, flags }) => {
                 let without = |members: Vec<Member>| {
@@ -235,6 +230,19 @@ fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliE
             remedy,
         )),
     }
+}
+
+fn promote(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
+    let promoted = find_member(members, name)?;
+    if promoted.voter {
+        let remedy = "`seachange members list` shows which members vote.";
+        return Err(
+            CliError::failed(format!("{name} is already a voter"), remedy).with_code(Code::ChangeRefused.name())
+        );
+    }
+    let mut voters = ids(members.iter().filter(|member| member.voter));
+    voters.push(promoted.node.to_string());
+    Ok(voters_request(voters))
 }
 
 fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {

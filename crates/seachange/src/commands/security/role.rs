@@ -98,7 +98,7 @@ pub struct CheckArguments {
     /// Principal to check
     pub principal: String,
     /// Permission to check, written as a grant
-    #[arg(required = true, num_args = 1..=3)]
+    #[arg(required = true, num_args = 1..=3, value_name = "PERMISSION")]
     pub right: Vec<String>,
     /// Group that the principal belongs to; may be repeated
     #[arg(long = "group", value_name = "NAME")]

@@ -73,13 +73,13 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
         && !is_decided
         && let Some(member) = status::member_past(&admin, &environment, entry).await?
     {
-        let has = if member.reachable {
-            "has applied"
+        let (has, so) = if member.reachable {
+            ("has applied", ", so")
         } else {
-            "is not responding, and may have applied"
+            ("is unreachable, and may have applied", ". If it has,")
         };
         let what = format!(
-            "node {} (binary {}) {has} entry {}: if so, its binary does not fail on the entry, and clients may \
+            "node {} (binary {}) {has} entry {}{so} its binary does not fail on the entry, and clients may \
                  have received replies to its commands",
             member.name,
             member.binary,
