@@ -1,19 +1,20 @@
-//! `GET` and `POST /v1/members`
+//! The routes under `/v1/members`.
 
-use std::collections::BTreeSet;
+mod plan;
+mod render;
+
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{
-    Code, Member, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep,
-    Planned,
+    Code, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
 };
-use machine::{
-    Body, Catalog, MemberUpdate, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers, Status, UpdateMember,
-};
+use machine::{Body, Catalog, MemberUpdate, NodeId, UpdateMember};
 
+pub(crate) use self::plan::resolve_names;
+pub(crate) use self::render::show;
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::http::body;
@@ -22,7 +23,6 @@ use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::routing::forward::Forward;
 
 problems!(Problems: ANY);
 problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
@@ -55,7 +55,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
 pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let (request, plan) = read(&api, request).await?;
+    let (request, plan) = plan::read(&api, request).await?;
     api.propose_plan(request, Body::PlanMembers(plan)).await
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
     responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ChangeProblems),
 )]
 pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
-    let (_, plan) = read(&api, request).await?;
+    let (_, plan) = plan::read(&api, request).await?;
     let tolerance = api.cluster.fault_tolerance(Some(plan.clone())).await;
     let tolerance = tolerance.map_err(|error| codes::from_submit_error(&error))?;
     let mut catalog = Catalog::clone(&api.cluster.catalog());
@@ -146,121 +146,4 @@ pub(super) async fn update(
     let note = Body::UpdateMember(UpdateMember { node, update: what });
     api.propose_and_respond(request, note, true, |index| MemberNoted { index: index.0 })
         .await
-}
-
-async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
-        .await?;
-    let requested: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
-    let way = match (requested.one_step, requested.join_first) {
-        (false, false) => PlanDirection::Joint,
-        (true, false) => PlanDirection::OneStep,
-        (false, true) => PlanDirection::BeforeData,
-        (true, true) => {
-            return Err(ApiError::malformed(
-                "one_step and join_first are mutually exclusive; the request had no effect",
-            ));
-        }
-    };
-    let (_, catalog) = api.fresh_catalog().await?;
-    let before = match &requested.before {
-        Some(before) => resolve_names(&catalog, before)?,
-        None => catalog.voters.clone(),
-    };
-    let (new, known): (Vec<String>, Vec<String>) = requested
-        .voters
-        .into_iter()
-        .partition(|name| is_expected(&catalog, name));
-    let plan = PlanMembers {
-        before,
-        voters: resolve_names(&catalog, &known)?,
-        degrade: requested.allow_degraded,
-        reason: requested.reason.unwrap_or_default(),
-        options: MembershipOptions {
-            demoted: resolve_names(&catalog, &requested.demote)?,
-            dropped: resolve_names(&catalog, &requested.remove)?,
-            direction: way,
-            expected: expected(&new)?,
-        },
-    };
-    Ok((request, plan))
-}
-
-/// Returns whether `name` is a `NAME=HOST:PORT` specification of a node that does not exist yet.
-fn is_expected(catalog: &Catalog, name: &str) -> bool {
-    name.contains('=') && !catalog.cluster.nodes.values().any(|node| node.name == name)
-}
-
-fn expected(names: &[String]) -> Result<Vec<Newcomer>, ApiError> {
-    let read = |named: &String| {
-        let (name, address) = named.rsplit_once('=')?;
-        let (host, port) = address.rsplit_once(':')?;
-        let is_address = !host.is_empty() && port.parse::<u16>().is_ok();
-        is_address.then(|| Newcomer {
-            name: name.to_owned(),
-            peer_address: address.to_owned(),
-        })
-    };
-    let refused = |named: &String| {
-        let detail = format!("{named:?} is not a valid NAME=HOST:PORT for a new node; the request had no effect");
-        ApiError::new(Code::ChangeRefused, detail)
-    };
-    names
-        .iter()
-        .map(|named| read(named).ok_or_else(|| refused(named)))
-        .collect()
-}
-
-/// Converts the members in a node's status to their wire form.
-pub(crate) fn show(status: &Status, catalog: &Catalog) -> Vec<Member> {
-    let members = status.members.iter().map(|member| {
-        let known = catalog.cluster.nodes.get(&member.node);
-        let attributes = catalog.member_attributes(member.node);
-        Member {
-            node: member.node.0,
-            name: catalog.node_name(member.node),
-            http_address: known.map(|node| node.http_address.clone()).unwrap_or_default(),
-            peer_address: known.map(|node| node.peer_address.clone()).unwrap_or_default(),
-            voter: member.voter,
-            leader: status.leader == Some(member.node),
-            matched: member.matched.map(|index| index.0),
-            binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
-            zone: attributes.zone,
-            learner: attributes.learner,
-            drained: attributes.drained,
-            lacks_bytes: member.lacks_bytes,
-            caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
-        }
-    });
-    members.collect()
-}
-
-/// Resolves member names or ids to node ids. Unknown, ambiguous and duplicate names are rejected.
-pub(super) fn resolve_names(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<NodeId>, ApiError> {
-    let members = || catalog.cluster.nodes.keys().copied();
-    let refused = |detail: &str| ApiError::new(Code::ChangeRefused, format!("{detail}; the request had no effect"));
-    let find = |name: &String| {
-        if let Some(id) = members().find(|id| id.to_string() == *name) {
-            return Ok(id);
-        }
-        let found: Vec<NodeId> = members().filter(|id| catalog.node_name(*id) == *name).collect();
-        match found[..] {
-            [one] => Ok(one),
-            [] => Err(refused(&format!(
-                "member {name:?} does not exist: `GET /v1/members` lists the members"
-            ))),
-            _ => Err(refused(&format!(
-                "{} members have the name {name:?}: use their ids",
-                found.len()
-            ))),
-        }
-    };
-    let nodes: BTreeSet<NodeId> = names.iter().map(find).collect::<Result<_, _>>()?;
-    if nodes.len() == names.len() {
-        Ok(nodes)
-    } else {
-        Err(refused("a member is specified twice"))
-    }
 }
