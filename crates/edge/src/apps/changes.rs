@@ -54,7 +54,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     let (now, caller) = (api.now(), principal_of(&headers).caller);
     let changes = catalog
         .upgrades()
-        .map(|upgrade| record(&catalog, upgrade, now, caller.as_ref()));
+        .map(|(id, change, upgrade)| record(&catalog, id, change, upgrade, now, caller.as_ref()));
     Ok(Json(ChangeList {
         index: index.0,
         changes: changes.collect(),
@@ -114,7 +114,7 @@ pub(crate) async fn show(
     let caller = principal_of(&headers).caller;
     let (_, catalog) = api.fresh_catalog().await?;
     match catalog.upgrade_record(ChangeId(id)) {
-        Some(upgrade) => Ok(Json(record(&catalog, upgrade, api.now(), caller.as_ref()))),
+        Some((id, change, upgrade)) => Ok(Json(record(&catalog, id, change, upgrade, api.now(), caller.as_ref()))),
         None => Err(unknown(id)),
     }
 }
@@ -267,7 +267,9 @@ fn unknown(id: u64) -> ApiError {
 /// Builds the API record of a change as of `now`. Application data is redacted unless the caller `to` may read it.
 pub(crate) fn record(
     catalog: &Catalog,
-    (id, change, upgrade): (ChangeId, &Change, &Upgrade),
+    id: ChangeId,
+    change: &Change,
+    upgrade: &Upgrade,
     now: Now,
     to: Option<&Caller>,
 ) -> ChangeRecord {
@@ -388,23 +390,19 @@ impl Feed for Watch {
         while !self.ended {
             let index = self.api.cluster.status().applied;
             let catalog = self.api.cluster.catalog();
-            let Some(upgrade) = catalog.upgrade_record(self.id) else {
+            let Some((id, change, upgrade)) = catalog.upgrade_record(self.id) else {
                 return Ok(None);
             };
             // Compare records built for a fixed time, so that a blocker's growing age does not count as an update.
-            let timeless = record(&catalog, upgrade, Now::default(), self.caller.as_ref());
+            let record_at = |now| record(&catalog, id, change, upgrade, now, self.caller.as_ref());
+            let timeless = record_at(Now::default());
             if self.last_sent.as_ref() != Some(&timeless) {
                 self.last_sent = Some(timeless);
-                let (_, change, _) = upgrade;
                 self.ended = change.stage.is_final();
                 let mut out = Vec::new();
                 let id = change.history.last().map_or(self.id.0, |event| event.index.0);
                 self.form
-                    .put(
-                        id,
-                        &record(&catalog, upgrade, self.api.now(), self.caller.as_ref()),
-                        &mut out,
-                    )
+                    .put(id, &record_at(self.api.now()), &mut out)
                     .map_err(|error| error.to_string())?;
                 return Ok(Some(out.into()));
             }

@@ -91,7 +91,8 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
     observations.set_timers(timers);
     let (now, caller) = (api.now(), principal_of(headers).caller);
     let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
-    let records = running.map(|upgrade| changes::record(&catalog, upgrade, now, caller.as_ref()));
+    let records =
+        running.map(|(id, change, upgrade)| changes::record(&catalog, id, change, upgrade, now, caller.as_ref()));
     observations.changes = records.collect();
     health::evaluate(&observations)
 }

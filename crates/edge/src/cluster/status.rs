@@ -133,9 +133,9 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
     }
 }
 
-pub(crate) fn show_linked((application, version): &(String, Version)) -> wire::LinkedVersion {
+pub(crate) fn show_linked(application: &str, version: Version) -> wire::LinkedVersion {
     wire::LinkedVersion {
-        application: application.clone(),
+        application: application.to_owned(),
         version: version.0,
     }
 }

@@ -192,11 +192,10 @@ impl Watch {
     fn changes(&mut self, catalog: &Catalog, updates: &mut Vec<Watched>) {
         let is_first = self.sent.catalog.is_none();
         let shown = std::mem::take(&mut self.sent.changes);
-        for upgrade in catalog.upgrades() {
-            let (id, change, _) = upgrade;
+        for (id, change, upgrade) in catalog.upgrades() {
             // A blocker includes its duration. Compare records at a fixed time, so that elapsed time alone does not
             // count as an update.
-            let timeless = changes::record(catalog, upgrade, Now::default(), self.caller.as_ref());
+            let timeless = changes::record(catalog, id, change, upgrade, Now::default(), self.caller.as_ref());
             let last = change.history.last().map(|event| event.index);
             let is_updated = if is_first {
                 !change.stage.is_final() || self.since.is_some_and(|since| last > Some(since))
@@ -204,7 +203,7 @@ impl Watch {
                 shown.get(&id.0) != Some(&timeless)
             };
             if is_updated {
-                let record = changes::record(catalog, upgrade, self.api.now(), self.caller.as_ref());
+                let record = changes::record(catalog, id, change, upgrade, self.api.now(), self.caller.as_ref());
                 updates.push(Watched::Change {
                     change: Box::new(record),
                 });

@@ -89,7 +89,11 @@ impl Api {
             limits: server.limits.clone(),
             module_check: options.module_check.clone(),
             program_check: options.program_check.clone(),
-            linked: options.linked.iter().map(status::show_linked).collect(),
+            linked: options
+                .linked
+                .iter()
+                .map(|(name, version)| status::show_linked(name, *version))
+                .collect(),
             documents: options.documents.clone(),
             uploads: Semaphore::new(limits::MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(limits::BLOB_UPLOADS_MAX),

@@ -220,7 +220,8 @@ pub(crate) async fn forward(
 pub(crate) async fn forward_batch(
     environment: &Environment,
     limit: Duration,
-    (to, address): (Destination, &str),
+    to: Destination,
+    address: &str,
     request: &Forward,
 ) -> BatchForwarded {
     let options = Options::new([address]).named("node").deadline(limit);

@@ -104,7 +104,7 @@ impl Submission {
             let mut ended = match &successor {
                 Some(fence) => {
                     let address = successor::address(fence, retry.holds());
-                    self.forward(&api, None, (Destination::Successor, address)).await
+                    self.forward(&api, None, Destination::Successor, address).await
                 }
                 None => self.submit_locally(&api).await,
             };
@@ -123,7 +123,7 @@ impl Submission {
                         ended = self.submit_to_leader(&api, node).await;
                     }
                     if matches!(ended, AttemptResult::NotLocal) && !self.is_done() {
-                        ended = self.forward(&api, Some(node), (Destination::Leader, &address)).await;
+                        ended = self.forward(&api, Some(node), Destination::Leader, &address).await;
                     }
                     avoid = Some(node);
                 }
@@ -176,7 +176,7 @@ impl Submission {
 
     /// Forwards the remaining commands as an HTTP request, for cases in which the peer connection cannot be used
     /// ([`Router::can_use_peer_connection`]).
-    async fn forward(&mut self, api: &Api, leader: Option<NodeId>, to: (Destination, &str)) -> AttemptResult {
+    async fn forward(&mut self, api: &Api, leader: Option<NodeId>, to: Destination, address: &str) -> AttemptResult {
         let rest = &self.batch.commands[self.done..];
         let mut body = Vec::with_capacity(self.rest_bytes());
         for command in rest {
@@ -186,7 +186,7 @@ impl Submission {
         let first = rest.first().and_then(|command| command.request.idempotency_key);
         let request = self.request.part(body.into(), first.map(|key| key.sequence.0));
         let limit = api.limits.request_time_max;
-        let forwarded = forward::forward_batch(&api.environment, limit, to, &request);
+        let forwarded = forward::forward_batch(&api.environment, limit, to, address, &request);
         let forwarded = api.router.while_leading(leader, self.batch.repeatable, forwarded).await;
         match forwarded.unwrap_or_else(|| BatchForwarded::Unknown(replaced(leader.unwrap_or_default()))) {
             BatchForwarded::Streaming(lines) => {
@@ -194,7 +194,7 @@ impl Submission {
                 self.consume_results(api, lines).await
             }
             BatchForwarded::NotApplied(reason) => {
-                tracing::debug!(address = to.1, reason, "a forwarded batch was not accepted");
+                tracing::debug!(address, reason, "a forwarded batch was not accepted");
                 AttemptResult::NotLocal
             }
             BatchForwarded::Rejected(error) => AttemptResult::Rejected(error),
