@@ -227,6 +227,7 @@ pub(crate) fn from_documents_refusal(reply: &[u8]) -> ApiError {
     let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
         return wrong_value();
     };
+    let reason = crate::wording::refusal(&code, reason);
     let code = match code.as_str() {
         "changed" | "exists" => Code::PreconditionFailed,
         "unknown_document" => Code::RowNotFound,

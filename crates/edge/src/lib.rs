@@ -28,6 +28,7 @@ mod service;
 mod streams;
 mod tables;
 mod telemetry;
+mod wording;
 
 pub use apps::checks::{CompiledPrograms, ModuleCheck, ProgramCheck};
 pub use apps::convert::ContractError;

@@ -106,4 +106,4 @@ pub use tables::moves::{
 pub use tables::timers::{
     EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command,
 };
-pub use wording::translate;
+pub use wording::{translate, translate_with};

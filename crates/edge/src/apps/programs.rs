@@ -82,7 +82,10 @@ pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
 /// succeed.
 fn compile_error(what: &str, compiled: &Result<(), TransformError>) -> Option<String> {
     match compiled {
-        Err(TransformError::Failed(reason)) => Some(format!("{what} cannot be compiled: {reason}")),
+        Err(TransformError::Failed(reason)) => {
+            let reason = machine::translate(&reason.to_string());
+            Some(format!("{what} cannot be compiled: {reason}"))
+        }
         Err(TransformError::Stop(_)) | Ok(()) => None,
     }
 }

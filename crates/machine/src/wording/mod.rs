@@ -5,6 +5,7 @@
 //! [`translate`] converts a frozen message to the current wording. Its result must never be stored or compared.
 
 mod templates;
+mod transform;
 
 use templates::TEMPLATES;
 
@@ -17,12 +18,23 @@ pub fn translate(frozen: &str) -> String {
     translate_known(frozen, 0).unwrap_or_else(|| frozen.to_owned())
 }
 
-/// Translates `message` with the first template that matches it.
+/// Translates a frozen message with the caller's own pairs of templates, or returns `None` if no template matches. See
+/// `TEMPLATES` for their syntax.
+#[must_use]
+pub fn translate_with(templates: &[(&str, &str)], frozen: &str) -> Option<String> {
+    apply(templates, frozen, 0)
+}
+
 fn translate_known(message: &str, depth: usize) -> Option<String> {
     if depth == DEPTH_MAX {
         return None;
     }
-    TEMPLATES.iter().find_map(|(frozen, current)| {
+    transform::translate(message, depth).or_else(|| apply(TEMPLATES, message, depth))
+}
+
+/// Translates `message` with the first template that matches it.
+fn apply(templates: &[(&str, &str)], message: &str, depth: usize) -> Option<String> {
+    templates.iter().find_map(|(frozen, current)| {
         let captures = capture(frozen, message)?;
         let (prefix, placeholders) = parse(current);
         let mut translated = prefix.to_owned();
@@ -147,7 +159,7 @@ mod tests {
 
     #[test]
     fn every_template_is_reachable_and_keeps_its_values() {
-        for (frozen, current) in TEMPLATES {
+        for (frozen, current) in TEMPLATES.iter().chain(transform::TEMPLATES) {
             let names = |template| parse(template).1.map(|one| one.name).collect::<BTreeSet<_>>();
             assert_eq!(names(frozen), names(current), "{frozen}");
             let kinds: Vec<&str> = parse(frozen).1.map(|one| one.kind).collect();

@@ -11,6 +11,7 @@ use super::{APPLICATION, HISTORY};
 use crate::codes::ApiError;
 use crate::http::Api;
 use crate::service::RequestContext;
+use crate::wording;
 
 /// The reply to the query `misfits`.
 #[derive(Deserialize)]
@@ -143,7 +144,10 @@ async fn next_id(api: &Api, name: &str, after: Option<&str>) -> Option<String> {
 }
 
 fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError {
-    let describe = |misfit: &Misfit| format!("{:?}: {}", misfit.id, misfit.why);
+    let describe = |misfit: &Misfit| {
+        let translated = wording::violation(&misfit.why);
+        format!("{:?}: {}", misfit.id, translated.as_ref().unwrap_or(&misfit.why))
+    };
     let details = listed.map_or_else(
         || format!("listing them requires `read documents {name}`"),
         |violations| violations.iter().map(describe).collect::<Vec<_>>().join("; "),

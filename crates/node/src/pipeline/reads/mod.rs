@@ -386,7 +386,7 @@ impl Reader {
             downcast = chain.convert(value, &mut self.applications);
         }
         downcast.map_err(|error| match error {
-            TransformError::Failed(why) => unserved(why.to_string()),
+            TransformError::Failed(why) => unserved(machine::translate(&why.to_string())),
             // This failure is local to this node and temporary.
             TransformError::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
         })

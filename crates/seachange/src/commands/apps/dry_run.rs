@@ -313,7 +313,7 @@ mod tests {
             .map(|check| format!("{}: {}", check.verdict, check.what))
             .collect();
         expect_test::expect![[r#"
-            no: the upcast of command transfer from version 1 to 2 cannot be compiled: line 1, column 6: term is expected before `=`
+            no: the upcast of command transfer from version 1 to 2 cannot be compiled: line 1, column 6: expected term before `=`
             yes: the upcast of command transfer from version 2 to 3 compiles"#]]
         .assert_eq(&message.join("\n"));
     }

@@ -135,7 +135,7 @@ impl ListArguments {
                 app.in_force
                     .map_or_else(|| inactive_label(app).to_owned(), |version| version.to_string()),
                 running
-                    .map(|version| version.manifest.about.clone())
+                    .map(|version| about(&version.manifest.about).to_owned())
                     .unwrap_or_default(),
                 app.change.map(|change| change.to_string()).unwrap_or_default(),
             ]);
@@ -279,6 +279,17 @@ fn describe(app: &ApplicationInfo) -> String {
     output::joined(&lines)
 }
 
+/// Returns the description to display. That of the built-in `documents` application identifies it, so its stored text
+/// cannot change.
+fn about(stored: &str) -> &str {
+    match stored {
+        "Collections of JSON documents, without code of one's own" => {
+            "Collections of JSON documents that need no application code"
+        }
+        _ => stored,
+    }
+}
+
 fn describe_version(version: &VersionInfo) -> Vec<String> {
     let manifest = &version.manifest;
     let code = match &version.code {
@@ -288,7 +299,8 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     let state = if version.let_go { ", retired" } else { "" };
     let mut lines = vec![format!(
         "version {}, {code}{state}: {}",
-        manifest.version, manifest.about
+        manifest.version,
+        about(&manifest.about)
     )];
     let mut list = |what: &str, names: Vec<String>| {
         if !names.is_empty() {
@@ -372,5 +384,14 @@ mod tests {
             transfer  4        7     2s ago
             transfer  1        7     2s ago, no longer accepted"#]]
         .assert_eq(&describe_usage(&app, &usage, 3000));
+    }
+
+    #[test]
+    fn builtin_description_is_reworded() {
+        let manifest = include_str!("../../../../../apps/documents/manifest.toml");
+        let stored = manifest.lines().find_map(|line| line.strip_prefix("about = "));
+        let stored = stored.unwrap().trim_matches('"');
+        assert_ne!(about(stored), stored);
+        assert_eq!(about("A ledger"), "A ledger");
     }
 }
