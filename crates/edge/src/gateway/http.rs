@@ -54,7 +54,7 @@ async fn observe(State(gateway): State<Arc<Gateway>>, request: Request, next: Ne
 
 /// Middleware that rejects cross-site requests, and sets the principal header on all other requests.
 async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Result<Response, ApiError> {
-    origin_check::check(&request, &[], |_| false)?;
+    origin_check::check(&request, origin_check::Recipient::Gateway, &[], |_| false)?;
     identify(&gateway, &mut request)?;
     Ok(next.run(request).await)
 }

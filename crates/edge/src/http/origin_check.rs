@@ -22,6 +22,14 @@ const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 /// The content types that a page can send to another site without a CORS preflight (Fetch, section 2.2.2).
 const FORM_TYPES: [&str; 3] = ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
 
+/// The kind of server that checks a request. It determines the advice in a rejection, because only a node has
+/// `--allowed-hosts`.
+#[derive(Clone, Copy)]
+pub(crate) enum Recipient {
+    Node,
+    Gateway,
+}
+
 /// Middleware that rejects browser requests that another site initiated.
 pub(crate) async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let is_node = |host: &str| {
@@ -29,16 +37,22 @@ pub(crate) async fn guard(State(api): State<Arc<Api>>, request: Request, next: N
         let mut nodes = catalog.cluster.nodes.values();
         nodes.any(|node| is_host_of(host, &node.http_address))
     };
-    match check(&request, &api.allowed_hosts, is_node) {
+    match check(&request, Recipient::Node, &api.allowed_hosts, is_node) {
         Ok(()) => next.run(request).await,
         Err(refusal) => refusal.into_response(),
     }
 }
 
 /// Validates a request's origin. See [`OriginInfo::check`] for the parameters.
-pub(crate) fn check(request: &Request, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), ApiError> {
+pub(crate) fn check(
+    request: &Request,
+    recipient: Recipient,
+    allowed: &[String],
+    is_node: impl Fn(&str) -> bool,
+) -> Result<(), ApiError> {
     let transport = request.extensions().get::<TransportInfo>();
     let origin_info = OriginInfo {
+        recipient,
         method: request.method(),
         uri: request.uri(),
         headers: request.headers(),
@@ -49,6 +63,7 @@ pub(crate) fn check(request: &Request, allowed: &[String], is_node: impl Fn(&str
 
 /// The parts of a request that identify its origin.
 struct OriginInfo<'a> {
+    recipient: Recipient,
     method: &'a Method,
     uri: &'a Uri,
     headers: &'a HeaderMap,
@@ -66,11 +81,11 @@ impl OriginInfo<'_> {
         {
             let host = normalize_host(authority.host());
             if !is_local(host) && !is_allowed(host) && !is_node(host) {
-                return Err(unknown_host(host));
+                return Err(unknown_host(host, self.recipient));
             }
         }
         if let Some(site) = self.foreign_site(target.as_ref(), is_allowed) {
-            return Err(foreign_site(&site));
+            return Err(foreign_site(&site, self.recipient));
         }
         match self.form_type() {
             Some(announced) => Err(form(announced)),
@@ -153,23 +168,33 @@ fn is_same_origin(origin: &Uri, target: Option<&Authority>) -> bool {
         && from.port_u16().unwrap_or(port) == target.port_u16().unwrap_or(port)
 }
 
-fn unknown_host(host: &str) -> ApiError {
+fn unknown_host(host: &str, recipient: Recipient) -> ApiError {
+    let advice = match recipient {
+        Recipient::Node => format!(
+            "use the node's address or localhost; if a proxy forwards this name, start the node with --allowed-hosts \
+             {host}"
+        ),
+        Recipient::Gateway => {
+            "use the gateway's IP address or localhost; if a proxy forwards this name, make it rewrite the Host header"
+                .to_owned()
+        }
+    };
     ApiError::new(
         Code::UnknownHost,
-        format!(
-            "the request arrived over loopback with the unknown host name {host:?}, so it had no effect: use the \
-                 node's address or localhost; if a proxy forwards this name, start the node with --allowed-hosts \
-                 {host}"
-        ),
+        format!("the request arrived over loopback with the unknown host name {host:?}, so it had no effect: {advice}"),
     )
 }
 
-fn foreign_site(site: &str) -> ApiError {
+fn foreign_site(site: &str, recipient: Recipient) -> ApiError {
+    let advice = match recipient {
+        Recipient::Node => "if you control that site, start the node with --allowed-hosts and the site's host name",
+        Recipient::Gateway => "a gateway cannot allow other sites, so serve the page and the API from the same origin",
+    };
     ApiError::new(
         Code::ForeignSite,
         format!(
-            "a page from {site} sent this request, but only the node's own page may do so; the request had no \
-                 effect: if you control that site, start the node with --allowed-hosts and the site's host name"
+            "a page from {site} sent this request, but cross-site requests are not allowed; the request had no \
+             effect: {advice}"
         ),
     )
 }
@@ -200,6 +225,7 @@ mod tests {
             headers.append(name, value.parse().unwrap());
         }
         let origin_info = OriginInfo {
+            recipient: Recipient::Node,
             method: &method,
             uri: &Uri::from_static("/v1/status"),
             headers: &headers,
@@ -209,6 +235,20 @@ mod tests {
             is_host_of(host, "node-1.example:7070")
         });
         checked.err().map(|refusal| refusal.code().name())
+    }
+
+    #[test]
+    fn only_nodes_recommend_allowed_hosts() {
+        for rejection in [unknown_host, foreign_site] {
+            let recommends = |recipient| {
+                rejection("page.example", recipient)
+                    .0
+                    .detail
+                    .contains("--allowed-hosts")
+            };
+            assert!(recommends(Recipient::Node));
+            assert!(!recommends(Recipient::Gateway));
+        }
     }
 
     #[test]

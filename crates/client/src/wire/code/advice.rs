@@ -78,11 +78,11 @@ impl Code {
             Code::UnsupportedMediaType => "Send the body with one of the content types that the detail lists.",
             Code::ForeignSite => {
                 "Send the request from the node's own web page or from a program. To allow your own sites, use \
-                     seachange serve --allowed-hosts."
+                     seachange serve --allowed-hosts. A gateway cannot allow other sites."
             }
             Code::UnknownHost => {
                 "Use localhost or the node's address. To allow the host names of proxies, use seachange serve \
-                     --allowed-hosts."
+                     --allowed-hosts. A proxy on a gateway's machine must rewrite the Host header instead."
             }
             Code::DiskDamaged => {
                 "Usually no action is needed, because the node rebuilds its state and streams automatically. If \
