@@ -23,7 +23,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 
 /// List cluster settings
 ///
-/// For a setting that is not set, each node uses its own command-line flag.
+/// If a setting is not set, each node uses its own command-line flag. A setting without a flag is then disabled.
 #[utoipa::path(
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
     responses((status = 200, description = "All settings.", body = SettingList), ListProblems),
@@ -44,7 +44,8 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList
 
 /// Change a cluster setting
 ///
-/// The value applies on every node from the returned log index on, and overrides the node's flag.
+/// The value applies on every node from the returned log index on, and overrides the node's flag. `scrub-interval` is
+/// an alias of `scan-seconds`.
 #[utoipa::path(
     put, path = "/v1/settings/{name}", tag = "cluster", operation_id = "change_setting",
     params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
@@ -67,7 +68,7 @@ pub(crate) async fn set(
 
 /// Unset a cluster setting
 ///
-/// Each node uses its own command-line flag again.
+/// Each node uses its own command-line flag again. A setting without a flag is disabled.
 #[utoipa::path(
     delete, path = "/v1/settings/{name}", tag = "cluster", operation_id = "unset_setting",
     params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
@@ -96,6 +97,16 @@ async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64
 }
 
 fn named(name: &str) -> Result<Setting, ApiError> {
-    let unknown = || format!("there is no setting {name:?}: `GET /v1/settings` lists them; nothing was done");
+    let unknown = || format!("there is no setting {name:?}: `GET /v1/settings` lists them; the request had no effect");
     Setting::named(name).ok_or_else(|| ApiError::new(Code::NotFound, unknown()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scrub_interval_is_an_alias() {
+        assert_eq!(named("scrub-interval").ok(), Some(Setting::ScanSeconds));
+    }
 }

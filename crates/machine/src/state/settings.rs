@@ -67,10 +67,13 @@ settings! {
 }
 
 impl Setting {
-    /// Returns the setting called `name`.
+    /// Returns the setting with the given name or alias.
     #[must_use]
     pub fn named(name: &str) -> Option<Setting> {
-        Setting::ALL.into_iter().find(|setting| setting.name() == name)
+        match name {
+            "scrub-interval" => Some(Setting::ScanSeconds),
+            _ => Setting::ALL.into_iter().find(|setting| setting.name() == name),
+        }
     }
 }
 

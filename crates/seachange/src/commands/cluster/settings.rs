@@ -71,7 +71,7 @@ impl Command {
     }
 }
 
-/// Returns the canonical name of a setting. Also accepts underscores, as in the configuration file.
+/// Returns the canonical name of a setting. Also accepts its alias, and underscores as in the configuration file.
 fn canonical_name(name: &str) -> Result<&'static str, CliError> {
     let setting = Setting::named(&name.replace('_', "-"));
     setting.map(Setting::name).ok_or_else(|| {
@@ -93,6 +93,20 @@ fn parse_value(name: &str, value: &str) -> Result<u64, String> {
     }
 }
 
+/// Describes what applies while a setting has no cluster-wide value.
+fn effect_if_unset(name: &str) -> &'static str {
+    match Setting::named(name) {
+        Some(
+            Setting::StreamRetainBytes | Setting::StreamRetainHours | Setting::SnapshotLogBytes | Setting::ScanSeconds,
+        ) => "set by each node's flag",
+        Some(Setting::RollingSince) => "no rolling restart in progress",
+        Some(Setting::RemoveDeadSeconds) => "dead voters are not removed",
+        Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
+        Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
+        None => "not set",
+    }
+}
+
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let list = cluster.admin(environment)?.settings().await.map_err(explain)?;
     if cluster.json {
@@ -100,15 +114,9 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     }
     let heading = ["setting", "cluster-wide value"].map(str::to_owned).to_vec();
     let row = |setting: &SettingRecord| {
-        let unset = match Setting::named(&setting.name) {
-            Some(Setting::RollingSince) => "no rolling restart in progress",
-            Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
-            Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
-            Some(_) | None => "set by each node's flag",
-        };
         let value = setting
             .value
-            .map_or_else(|| unset.to_owned(), |value| value.to_string());
+            .map_or_else(|| effect_if_unset(&setting.name).to_owned(), |value| value.to_string());
         vec![setting.name.clone(), value]
     };
     let rows: Vec<_> = std::iter::once(heading).chain(list.settings.iter().map(row)).collect();
@@ -126,6 +134,24 @@ async fn change(
     match (cluster.json, value) {
         (true, _) => output::json(&changed),
         (false, Some(value)) => output::line(format!("{name} is {value} on every node")),
-        (false, None) => output::line(format!("{name} is now set by each node's flag")),
+        (false, None) => output::line(format!("{name} is cleared: {}", effect_if_unset(name))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alias_resolves_to_stored_name() {
+        for alias in ["scrub-interval", "scrub_interval"] {
+            assert_eq!(canonical_name(alias).ok(), Some("scan-seconds"));
+        }
+    }
+
+    #[test]
+    fn only_settings_with_flags_mention_them() {
+        assert!(effect_if_unset("scan-seconds").contains("flag"));
+        assert!(!effect_if_unset("remove-dead-seconds").contains("flag"));
     }
 }
