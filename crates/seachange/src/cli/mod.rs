@@ -9,6 +9,7 @@ pub mod exit;
 pub mod home;
 pub mod interrupt;
 pub mod log;
+pub mod member_names;
 pub mod output;
 pub mod quantity;
 pub mod secret_file;

@@ -57,6 +57,15 @@ macro_rules! kinds {
                 }
             }
 
+            /// Returns the current name of a kind, given its name in the audit stream.
+            #[must_use]
+            pub fn current_name(stored: &str) -> &str {
+                match stored {
+                    $($($released => stringify!($kind),)?)*
+                    unchanged => unchanged,
+                }
+            }
+
             fn flags(&self) -> &'static [KindFlag] {
                 use KindFlag::{Clients, BeforeGenesis, AnyNode, MayUseReserve, Since};
                 match self {

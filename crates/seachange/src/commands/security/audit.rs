@@ -1,12 +1,12 @@
 //! `seachange audit`: prints the audit log of requests and their outcomes.
 
-use client::wire::EventRecord;
 use environment::Environment;
-use machine::AUDIT_STREAM;
+use machine::{AUDIT_STREAM, Body};
 use serde::{Deserialize, Serialize};
 
 use super::access::{collect_denied_requests, table};
 use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::member_names::MemberNames;
 use crate::cli::output;
 
 /// Flags of `audit`.
@@ -50,6 +50,14 @@ struct AuditRecord {
     code: Option<String>,
 }
 
+impl AuditRecord {
+    /// Returns the id of the member that the request concerns, if the description names one.
+    fn member(&self) -> Option<u64> {
+        let id = self.what.strip_prefix("node ").filter(|_| self.entry == "NoteMember")?;
+        id.parse().ok()
+    }
+}
+
 impl Arguments {
     /// Prints one line for each record.
     ///
@@ -67,20 +75,21 @@ impl Arguments {
             };
         }
         let mut events = admin.events_from_start(AUDIT_STREAM, self.follow);
+        let mut names = MemberNames::default();
         while let Some(event) = events.next().await.map_err(explain)? {
-            self.show(&event)?;
+            let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
+            record.time_ms = event.time_ms;
+            if self.cluster.json {
+                output::json(&record)?;
+                continue;
+            }
+            // Members can join while the stream is being followed.
+            if record.member().is_some_and(|node| !names.0.contains_key(&node)) {
+                names = MemberNames::fetch(&admin).await;
+            }
+            output::line(describe(&record, &names))?;
         }
         Ok(())
-    }
-
-    fn show(&self, event: &EventRecord) -> anyhow::Result<()> {
-        let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
-        record.time_ms = event.time_ms;
-        if self.cluster.json {
-            output::json(&record)
-        } else {
-            output::line(describe(&record))
-        }
     }
 }
 
@@ -96,7 +105,7 @@ fn translate(entry: &str, what: &str) -> String {
     }
 }
 
-fn describe(record: &AuditRecord) -> String {
+fn describe(record: &AuditRecord, names: &MemberNames) -> String {
     let AuditRecord {
         by,
         from,
@@ -104,10 +113,11 @@ fn describe(record: &AuditRecord) -> String {
         outcome,
         ..
     } = record;
-    let what = if what.is_empty() {
-        record.entry.clone()
-    } else {
-        format!("{} {}", record.entry, translate(&record.entry, what))
+    let kind = Body::current_name(&record.entry);
+    let what = match record.member() {
+        Some(node) => format!("{kind} {}", names.of(node)),
+        None if what.is_empty() => kind.to_owned(),
+        None => format!("{kind} {}", translate(&record.entry, what)),
     };
     let ended = match &record.code {
         Some(code) => format!("{outcome} ({code})"),
@@ -119,4 +129,29 @@ fn describe(record: &AuditRecord) -> String {
         output::grouped(record.index)
     );
     output::one_line(&line).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn text_shows_current_kinds_and_member_names() {
+        let names = MemberNames([(3, "c".to_owned())].into());
+        for (entry, what, expected) in [
+            ("NoteMember", "node 3", "UpdateMember c"),
+            ("NoteMember", "node 4", "UpdateMember node 4"),
+            ("GoOnWithout", "change 7", "ProceedWithout change 7"),
+            ("SteerMigration", "", "ControlMigration"),
+            ("RegisterNode", "node 3", "RegisterNode node 3"),
+        ] {
+            let record = json!({
+                "index": 1, "by": "ada", "from": "here", "entry": entry, "right": "", "what": what, "outcome": "done"
+            });
+            let line = describe(&serde_json::from_value(record).unwrap(), &names);
+            assert!(line.ends_with(&format!(" {expected}  done")), "{line}");
+        }
+    }
 }

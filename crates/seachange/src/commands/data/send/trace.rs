@@ -1,11 +1,13 @@
 //! `seachange send APP COMMAND JSON --trace`: prints the reply and a timing breakdown.
 
+use client::Admin;
 use client::wire::{CommandOutcome, CommandReply, Trace, TraceStage};
 use environment::Environment;
 
 use super::{Arguments, refused};
 use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
+use crate::cli::member_names::MemberNames;
 use crate::cli::output;
 
 /// Width of the bar chart, in columns.
@@ -23,36 +25,38 @@ pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> an
         );
         CliError::failed(what, "Use the same version of seachange on the client and the node.")
     })?;
-    show(arguments, &reply, &trace)?;
+    show(arguments, &admin, &reply, &trace).await?;
     match reply.outcome {
         CommandOutcome::Applied => Ok(()),
         CommandOutcome::Refused => Err(refused(&arguments.app, &reply).into()),
     }
 }
 
-fn show(arguments: &Arguments, reply: &CommandReply, trace: &Trace) -> anyhow::Result<()> {
+async fn show(arguments: &Arguments, admin: &Admin, reply: &CommandReply, trace: &Trace) -> anyhow::Result<()> {
     if arguments.cluster.json {
         return output::json(&output::JsonObject::of(reply)?.with("trace", trace)?);
     }
     if reply.outcome == CommandOutcome::Applied && !reply.reply.is_empty() {
         output::line(output::whole_text(&reply.reply))?;
     }
-    output::line(chart(trace))
+    output::line(chart(trace, &MemberNames::fetch(admin).await))
 }
 
 /// Formats one line per stage, with a bar that shows when the stage ran.
-fn chart(trace: &Trace) -> String {
+fn chart(trace: &Trace, names: &MemberNames) -> String {
     let index = trace.index.map_or(String::new(), |index| format!(", entry {index}"));
     let repeated = if trace.repeated { ", cached reply" } else { "" };
     let head = format!(
-        "{} at node {}{index}{repeated}, trace {}",
+        "{} at {}{index}{repeated}, trace {}",
         milliseconds(trace.total_us),
-        trace.node,
+        names.of(trace.node),
         trace.trace_id
     );
     let mut rows = Vec::new();
     for stage in &trace.stages {
-        let node = stage.node.map_or(String::new(), |node| format!(" (node {node})"));
+        let node = stage
+            .node
+            .map_or(String::new(), |node| format!(" ({})", names.of(node)));
         rows.push(vec![
             format!("{}{node}", stage.stage.name()),
             format!("{:>10}", milliseconds(stage.us)),
@@ -110,6 +114,9 @@ routed               0.050 ms  █
 forwarded            1.900 ms    ██████████████████████████████████████
 applied (node 1)     0.500 ms                      ██████████
 answered (node 1)    0.000 ms                                         █";
-        assert_eq!(chart(&trace), expected);
+        assert_eq!(chart(&trace, &MemberNames::default()), expected);
+        let names = MemberNames([(1, "a".to_owned()), (2, "b".to_owned())].into());
+        let named = chart(&trace, &names);
+        assert!(named.contains(" at b, ") && named.contains("applied (a) "), "{named}");
     }
 }
