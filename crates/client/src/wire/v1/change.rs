@@ -296,7 +296,8 @@ pub struct ChangeRecord {
 pub struct AnyChange {
     /// The change's id, which is the index of its first log entry.
     pub id: u64,
-    /// The kind of change: `application`, `level` or `members`. Later releases add more kinds.
+    /// The kind of change: `application`, `level`, `members`, `migration`, `takeover` or `security`. Later releases may
+    /// add more kinds.
     pub kind: String,
     /// A human-readable description of what is being changed.
     pub subject: String,
