@@ -33,7 +33,8 @@ impl FullKey {
             long: Vec::new(),
         };
         if key.len() <= SHORT_KEY_BYTES {
-            full_key.short[..TABLE_BYTES].copy_from_slice(&table.0.to_be_bytes());
+            let [first, second, third, fourth, ..] = &mut full_key.short;
+            [*first, *second, *third, *fourth] = table.0.to_be_bytes();
             full_key.short[TABLE_BYTES..full_key.bytes].copy_from_slice(key);
         } else {
             full_key.long = [&table.0.to_be_bytes()[..], key].concat();
@@ -75,6 +76,7 @@ impl HashedKey {
 impl Deref for HashedKey {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         &self.full_key
     }
