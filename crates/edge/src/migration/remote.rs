@@ -35,6 +35,10 @@ pub(crate) fn remote_error(error: Error) -> ApiError {
             Code::UnknownApplication,
             format!("in the other cluster, {}; the request had no effect", problem.detail),
         ),
+        Error::Unavailable(reason) => ApiError::new(
+            Code::ChangeRefused,
+            format!("the request to the other cluster failed: {reason}; this request had no effect"),
+        ),
         _ => ApiError::new(
             // The code is not retryable, because another node of this cluster would get the same result.
             Code::ChangeRefused,

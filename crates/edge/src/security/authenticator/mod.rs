@@ -410,7 +410,7 @@ pub(crate) fn permission_error(principal: &Requester, permission: &Action<'_>) -
         return ApiError::new(Code::Unauthenticated, detail);
     };
     let detail = format!(
-        "{name} does not have the right `{permission}`, so the request had no effect: ask a cluster administrator to \
+        "{name} lacks the permission `{permission}`, so the request had no effect: ask a cluster administrator to \
              grant it"
     );
     ApiError::new(Code::PermissionDenied, detail)
