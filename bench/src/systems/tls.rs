@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use credentials::{Authority, Files, Keeper, Made, Plaintext, SecureNetwork};
+use credentials::{Authority, Files, Made, Plaintext, SecureNetwork, TlsReloader};
 use environment::Environment;
 
 /// A directory with `ca`, `node` and `client`, each as `.crt` and `.key`.
@@ -31,7 +31,7 @@ impl Tls {
     /// Returns the environment for a Seachange client that uses the client certificate.
     pub fn environment(&self) -> anyhow::Result<Environment> {
         let environment = environment::real::environment();
-        let keeper = Keeper::open(&environment, Files::in_directory(&self.0, "client"))?;
+        let keeper = TlsReloader::open(&environment, Files::in_directory(&self.0, "client"))?;
         Ok(SecureNetwork::around(
             environment,
             Some(keeper),

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use environment::Moment;
+use environment::Instant;
 
 use crate::limits;
 
@@ -22,7 +22,7 @@ pub(crate) struct Addresses {
 
 #[derive(Debug)]
 struct Failure {
-    at: Moment,
+    at: Instant,
     /// `true` if the address did not respond, and `false` if it responded but could not serve.
     unreachable: bool,
 }
@@ -61,7 +61,7 @@ impl Addresses {
 
     /// Accepts a hint that `leader` is the leader, and returns whether it will be followed. The hint is ignored if that
     /// address was just unreachable, because the node that gave it may not have noticed yet.
-    pub(crate) fn follow(&mut self, leader: &str, now: Moment) -> bool {
+    pub(crate) fn follow(&mut self, leader: &str, now: Instant) -> bool {
         let suspect = self
             .failed
             .get(leader)
@@ -73,7 +73,7 @@ impl Addresses {
     }
 
     /// Records that the address did not respond.
-    pub(crate) fn unreachable(&mut self, address: &str, now: Moment) {
+    pub(crate) fn unreachable(&mut self, address: &str, now: Instant) {
         self.record_failure(
             address,
             Failure {
@@ -84,7 +84,7 @@ impl Addresses {
     }
 
     /// Records that the address responded, but cannot serve or is not the leader.
-    pub(crate) fn unusable(&mut self, address: &str, now: Moment) {
+    pub(crate) fn unusable(&mut self, address: &str, now: Instant) {
         self.record_failure(
             address,
             Failure {
@@ -137,8 +137,8 @@ mod tests {
 
     use super::*;
 
-    fn at(ms: u64) -> Moment {
-        Moment(Duration::from_millis(ms))
+    fn at(ms: u64) -> Instant {
+        Instant(Duration::from_millis(ms))
     }
 
     fn addresses() -> Addresses {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use environment::channel::{mpsc, oneshot};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 
 use crate::counters::Counters;
 use crate::driver::{BatchOutcome, Call, Done, Driver, NewBatch, NewRequest, Operation, Response};
@@ -369,7 +369,7 @@ impl Client {
         application: &str,
         commands: Vec<Command>,
         bytes: usize,
-        deadline: Moment,
+        deadline: Instant,
     ) -> (usize, Result<oneshot::Receiver<Vec<BatchOutcome>>, Error>) {
         let count = commands.len();
         let inner = &self.inner;

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use environment::channel::{OwnedSemaphorePermit, Semaphore};
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 
 use crate::{Error, Options, limits};
 
@@ -38,7 +38,7 @@ impl InFlightLimiter {
         &self,
         count: usize,
         bytes: usize,
-        deadline: Moment,
+        deadline: Instant,
         environment: &Environment,
         options: &Options,
     ) -> Result<Permits, Error> {
@@ -67,7 +67,7 @@ impl InFlightLimiter {
 async fn acquire(
     semaphore: &Arc<Semaphore>,
     count: usize,
-    deadline: Moment,
+    deadline: Instant,
     environment: &Environment,
 ) -> Option<OwnedSemaphorePermit> {
     let count = u32::try_from(count).unwrap_or(u32::MAX);

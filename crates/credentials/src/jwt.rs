@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use environment::{Clock, Environment, Moment};
+use environment::{Clock, Environment, Instant};
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
 use parking_lot::Mutex;
@@ -55,7 +55,7 @@ pub struct Jwts {
 }
 
 struct State {
-    last_checked: Moment,
+    last_checked: Instant,
     bytes: Vec<u8>,
     last_error: Option<Error>,
     keys: Arc<Vec<Key>>,

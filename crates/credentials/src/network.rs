@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{BoxFuture, Clock, Environment, Listener, Moment, Network, Security, Stream, Welcomed};
+use environment::{BoxFuture, Clock, Environment, Instant, Listener, Network, Security, Stream, Welcomed};
 use parking_lot::Mutex;
 
 use crate::peer_stream::PeerStream;
@@ -37,7 +37,7 @@ pub struct SecureNetwork {
     token: Option<Arc<str>>,
     clock: Arc<dyn Clock>,
     /// The addresses that did not support TLS, with the time at which that was observed.
-    plaintext_addresses: Mutex<BTreeMap<String, Moment>>,
+    plaintext_addresses: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl SecureNetwork {

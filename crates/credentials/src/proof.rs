@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use rustls::pki_types::CertificateDer;
 
 /// The interval at which a certificate's holder is recorded as a recent client.
@@ -28,7 +28,7 @@ impl fmt::Debug for Proof {
 }
 
 impl Proof {
-    pub(crate) fn new(name: String, chain: Vec<CertificateDer<'static>>, checked: u64, now: Moment) -> Proof {
+    pub(crate) fn new(name: String, chain: Vec<CertificateDer<'static>>, checked: u64, now: Instant) -> Proof {
         Proof {
             name,
             chain,
@@ -38,7 +38,7 @@ impl Proof {
     }
 
     /// Returns whether the holder should be recorded as a recent client again, and restarts the interval if so.
-    pub(crate) fn is_due(&self, now: Moment) -> bool {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
         let (now, recorded) = (ms(now), self.recorded_ms.load(Ordering::Relaxed));
         let is_due = u128::from(now.saturating_sub(recorded)) >= RECORD_INTERVAL.as_millis();
         if is_due {
@@ -48,6 +48,6 @@ impl Proof {
     }
 }
 
-fn ms(moment: Moment) -> u64 {
+fn ms(moment: Instant) -> u64 {
     u64::try_from(moment.0.as_millis()).unwrap_or(u64::MAX)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 
@@ -17,13 +17,13 @@ const ENTRIES_MAX: usize = 1000;
 /// The recently seen plaintext addresses and client certificates.
 #[derive(Default)]
 pub(crate) struct RecentClients {
-    plaintext: Mutex<BTreeMap<IpAddr, Moment>>,
-    certificates: Mutex<BTreeMap<String, (Moment, Vec<CertificateDer<'static>>)>>,
+    plaintext: Mutex<BTreeMap<IpAddr, Instant>>,
+    certificates: Mutex<BTreeMap<String, (Instant, Vec<CertificateDer<'static>>)>>,
 }
 
 impl RecentClients {
     /// Records a client that did not use TLS.
-    pub fn record_plaintext(&self, from: IpAddr, now: Moment) {
+    pub fn record_plaintext(&self, from: IpAddr, now: Instant) {
         let mut all = self.plaintext.lock();
         if all.len() >= ENTRIES_MAX && !all.contains_key(&from) {
             all.retain(|_, last| now - *last < ACTIVE_WINDOW);
@@ -34,7 +34,7 @@ impl RecentClients {
     }
 
     /// Records a client that presented a certificate.
-    pub fn record_certificate(&self, name: &str, chain: &[CertificateDer<'_>], now: Moment) {
+    pub fn record_certificate(&self, name: &str, chain: &[CertificateDer<'_>], now: Instant) {
         let mut all = self.certificates.lock();
         if all.len() >= ENTRIES_MAX && !all.contains_key(name) {
             all.retain(|_, (last, _)| now - *last < ACTIVE_WINDOW);
@@ -46,14 +46,14 @@ impl RecentClients {
     }
 
     /// Returns the active plaintext clients, each with the time since it was last seen.
-    pub fn without_tls(&self, now: Moment) -> Vec<(IpAddr, Duration)> {
+    pub fn without_tls(&self, now: Instant) -> Vec<(IpAddr, Duration)> {
         let all = self.plaintext.lock();
         let ages = all.iter().map(|(from, last)| (*from, now - *last));
         ages.filter(|(_, ago)| *ago < ACTIVE_WINDOW).collect()
     }
 
     /// Returns the name of the first active client whose certificate chain fails the given check.
-    pub fn first_rejected(&self, now: Moment, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
+    pub fn first_rejected(&self, now: Instant, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
         let all = self.certificates.lock();
         let mut active = all.iter().filter(|(_, (last, _))| now - *last < ACTIVE_WINDOW);
         active
@@ -68,7 +68,9 @@ mod tests {
 
     #[test]
     fn recent_clients_are_reported_and_bounded() {
-        let (recent, at) = (RecentClients::default(), |seconds| Moment(Duration::from_secs(seconds)));
+        let (recent, at) = (RecentClients::default(), |seconds| {
+            Instant(Duration::from_secs(seconds))
+        });
         for number in 0..ENTRIES_MAX as u32 + 1 {
             recent.record_plaintext(IpAddr::from(number.to_be_bytes()), at(1));
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use environment::{Clock, Environment, Moment, Security, Stream};
+use environment::{Clock, Environment, Instant, Security, Stream};
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -69,7 +69,7 @@ pub struct TlsReloader {
 }
 
 struct State {
-    last_checked: Moment,
+    last_checked: Instant,
     bytes: [Vec<u8>; 3],
     /// The cluster-wide security settings.
     security: Security,

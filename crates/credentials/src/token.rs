@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use environment::Chance;
+use environment::RandomSource;
 
 /// The prefix of every token, which lets people and secret scanners recognize one.
 const PREFIX: &str = "seachange-";
@@ -26,7 +26,7 @@ pub struct TokenText {
 impl TokenText {
     /// Generates a new token.
     #[must_use]
-    pub fn make(cluster: u64, rng: &dyn Chance) -> TokenText {
+    pub fn make(cluster: u64, rng: &dyn RandomSource) -> TokenText {
         let secret = (0..4).map(|_| format!("{:016x}", rng.next_u64())).collect();
         TokenText { cluster, secret }
     }
@@ -81,7 +81,7 @@ mod tests {
 
     struct Count;
 
-    impl Chance for Count {
+    impl RandomSource for Count {
         fn next_u64(&self) -> u64 {
             7
         }

@@ -6,19 +6,19 @@ use crate::{BoxFuture, Environment};
 
 /// A monotonic instant: the time elapsed since an arbitrary origin, which is fixed for the life of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Moment(pub Duration);
+pub struct Instant(pub Duration);
 
-impl Add<Duration> for Moment {
-    type Output = Moment;
-    fn add(self, rest: Duration) -> Moment {
-        Moment(self.0.saturating_add(rest))
+impl Add<Duration> for Instant {
+    type Output = Instant;
+    fn add(self, rest: Duration) -> Instant {
+        Instant(self.0.saturating_add(rest))
     }
 }
 
-impl Sub for Moment {
+impl Sub for Instant {
     type Output = Duration;
     /// Saturates at zero.
-    fn sub(self, earlier: Moment) -> Duration {
+    fn sub(self, earlier: Instant) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 }
@@ -26,11 +26,11 @@ impl Sub for Moment {
 /// A node's source of time.
 pub trait Clock: Send + Sync {
     /// Returns the current monotonic time.
-    fn now(&self) -> Moment;
+    fn now(&self) -> Instant;
     /// Returns the wall-clock time in milliseconds since the Unix epoch. It can jump forward or backward.
     fn wall_ms(&self) -> u64;
     /// Returns a future that completes at `deadline` or soon after.
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()>;
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()>;
 }
 
 /// The error returned when a [`timeout`] expires before its future completes.

@@ -6,22 +6,21 @@
 
 #![warn(missing_docs)]
 
-mod chance;
 mod clock;
 mod current;
 mod disk;
 mod host_limit;
-pub mod measure;
+pub mod metrics;
 mod network;
 mod pace;
+mod random;
 pub mod real;
 mod system;
 mod tasks;
 
 use std::sync::Arc;
 
-pub use chance::Chance;
-pub use clock::{Clock, Moment, TimedOut, timeout};
+pub use clock::{Clock, Instant, TimedOut, timeout};
 pub use current::{enter, with_current};
 pub use disk::{Disk, Entry, File, FileLock};
 pub use host_limit::{HostLimit, HostPermit};
@@ -30,8 +29,22 @@ pub use host_limit::{HostLimit, HostPermit};
 pub use network::AcceptedConnection as Welcomed;
 pub use network::{AcceptedConnection, Listener, Network, Security, Stream};
 pub use pace::Pace;
+pub use random::RandomSource;
 pub use system::{System, Usage, connections_allowed};
 pub use tasks::{BoxFuture, Tasks};
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Instant`")]
+pub use clock::Instant as Moment;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RandomSource`")]
+pub use random::RandomSource as Chance;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `metrics`")]
+pub mod measure {
+    pub use crate::metrics::*;
+}
 
 /// Channels and synchronization primitives for tasks. These are tokio's types, which do not require a runtime and wake
 /// waiters in order.
@@ -49,7 +62,7 @@ pub struct Environment {
     /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
     /// The source of randomness.
-    pub chance: Arc<dyn Chance>,
+    pub chance: Arc<dyn RandomSource>,
     /// The network.
     pub network: Arc<dyn Network>,
     /// The file system.

@@ -3,7 +3,7 @@
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-use crate::Moment;
+use crate::Instant;
 
 /// A scaled clock that runs at or below the speed of the real clock. Slowing it lengthens every timeout that is
 /// measured with it by the same factor.
@@ -18,23 +18,23 @@ pub struct Pace(RwLock<Rate>);
 struct Rate {
     /// Real duration as a percentage of scaled duration.
     percent: u32,
-    since: Moment,
+    since: Instant,
     /// The scaled time at `since`.
-    scaled: Moment,
+    scaled: Instant,
 }
 
 impl Default for Rate {
     fn default() -> Self {
         Rate {
             percent: 100,
-            since: Moment::default(),
-            scaled: Moment::default(),
+            since: Instant::default(),
+            scaled: Instant::default(),
         }
     }
 }
 
 impl Rate {
-    fn at(self, now: Moment) -> Moment {
+    fn at(self, now: Instant) -> Instant {
         match self.percent {
             100 => self.scaled + (now - self.since),
             slower => self.scaled + (now - self.since).saturating_mul(100) / slower,
@@ -57,7 +57,7 @@ impl Pace {
 
     /// Sets the slowdown from `now` on. For example, with a `percent` of 200, one scaled second lasts two real seconds.
     /// Values below 100 are treated as 100.
-    pub fn set(&self, percent: u32, now: Moment) {
+    pub fn set(&self, percent: u32, now: Instant) {
         let mut rate = self.0.write().unwrap_or_else(PoisonError::into_inner);
         *rate = Rate {
             percent: percent.max(100),
@@ -72,12 +72,12 @@ impl Pace {
     }
 
     /// Converts the real time `now` to scaled time.
-    pub fn at(&self, now: Moment) -> Moment {
+    pub fn at(&self, now: Instant) -> Instant {
         self.rate().at(now)
     }
 
     /// Converts a scaled time to real time, assuming that the rate does not change.
-    pub fn when(&self, scaled: Moment) -> Moment {
+    pub fn when(&self, scaled: Instant) -> Instant {
         let rate = self.rate();
         rate.since + rate.stretch(scaled - rate.scaled)
     }
@@ -92,8 +92,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    fn at(ms: u64) -> Moment {
-        Moment(Duration::from_millis(ms))
+    fn at(ms: u64) -> Instant {
+        Instant(Duration::from_millis(ms))
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Batches of commands that a caller awaits as a whole, with one deadline and one wakeup. The cluster sees separate
 //! requests: each command has its own ticket and sequence number, and is retried independently.
 
-use environment::Moment;
+use environment::Instant;
 use environment::channel::oneshot;
 
 use super::pending::{Response, Ticket};
@@ -13,7 +13,7 @@ use crate::{Command, Error};
 pub(crate) struct NewBatch {
     pub(crate) application: String,
     pub(crate) commands: Vec<Command>,
-    pub(crate) deadline: Moment,
+    pub(crate) deadline: Instant,
     /// One permit per command.
     pub(crate) permits: Permits,
     pub(crate) responder: oneshot::Sender<Vec<BatchOutcome>>,
@@ -41,7 +41,7 @@ impl Batch {
         }
     }
 
-    pub(super) fn deadline(&self) -> Moment {
+    pub(super) fn deadline(&self) -> Instant {
         self.request.deadline
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use environment::channel::{mpsc, oneshot};
-use environment::{Clock, Environment, Moment, Stream, timeout};
+use environment::{Clock, Environment, Instant, Stream, timeout};
 use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
@@ -30,7 +30,7 @@ pub(super) struct Link {
     /// The number of requests that await a response.
     pub(super) outstanding: usize,
     /// The time of the last response, or of the first request after an idle period.
-    pub(super) quiet_since: Moment,
+    pub(super) quiet_since: Instant,
     /// The time of the last progress on a large write.
     written: WriteProgress,
     /// Dropping these senders stops the reader and the writer at their current await points.
@@ -51,8 +51,8 @@ impl WriteProgress {
         self.at_us.store(now, Ordering::Relaxed);
     }
 
-    fn at(&self) -> Moment {
-        Moment(Duration::from_micros(self.at_us.load(Ordering::Relaxed)))
+    fn at(&self) -> Instant {
+        Instant(Duration::from_micros(self.at_us.load(Ordering::Relaxed)))
     }
 }
 
@@ -102,7 +102,7 @@ impl Link {
     /// Buffers the request that `encode` writes. It is sent by the next [`Link::flush`].
     pub(super) fn send(
         &mut self,
-        now: Moment,
+        now: Instant,
         encode: impl FnOnce(&mut Vec<u8>) -> Result<(), frames::FrameError>,
     ) -> Result<(), frames::FrameError> {
         encode(&mut self.buffer)?;
@@ -123,14 +123,14 @@ impl Link {
         }
     }
 
-    pub(super) fn record_responses(&mut self, responses: usize, now: Moment) {
+    pub(super) fn record_responses(&mut self, responses: usize, now: Instant) {
         self.outstanding = self.outstanding.saturating_sub(responses);
         self.quiet_since = now;
     }
 
     /// Returns the time at which the connection counts as dead unless a response arrives, or `None` if no request is
     /// outstanding.
-    pub(super) fn dead_at(&self) -> Option<Moment> {
+    pub(super) fn dead_at(&self) -> Option<Instant> {
         (self.outstanding > 0).then(|| self.quiet_since.max(self.written.at()) + limits::SILENCE)
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use environment::channel::mpsc;
-use environment::{BoxFuture, Environment, Moment};
+use environment::{BoxFuture, Environment, Instant};
 
 use crate::addresses::Addresses;
 use crate::counters::Counters;
@@ -50,7 +50,7 @@ enum Event {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Route {
     /// There is no connection. The next attempt to connect starts no earlier than this time.
-    None(Moment),
+    None(Instant),
     /// A connection to this address is being established.
     Connecting(LinkId, String),
     /// This connection is established.
@@ -64,7 +64,7 @@ pub(crate) struct Driver {
     callers: mpsc::UnboundedReceiver<Call>,
     events: mpsc::Receiver<Event>,
     events_sender: mpsc::Sender<Event>,
-    timer: Option<(Moment, BoxFuture<'static, ()>)>,
+    timer: Option<(Instant, BoxFuture<'static, ()>)>,
 
     addresses: Addresses,
     cluster: Option<u64>,
@@ -92,9 +92,9 @@ pub(crate) struct Driver {
     /// Requests to send as soon as a connection is available.
     ready: BTreeSet<Ticket>,
     /// Requests that are backing off, with their retry times.
-    delayed: BTreeSet<(Moment, Ticket)>,
+    delayed: BTreeSet<(Instant, Ticket)>,
     /// One deadline per caller. A batch is identified by its first ticket.
-    deadlines: BTreeSet<(Moment, Ticket)>,
+    deadlines: BTreeSet<(Instant, Ticket)>,
 }
 
 impl Driver {
@@ -115,7 +115,7 @@ impl Driver {
             events_sender,
             timer: None,
             cluster: None,
-            route: Route::None(Moment::default()),
+            route: Route::None(Instant::default()),
             links: BTreeMap::new(),
             link_next: 1,
             failures: 0,
@@ -191,7 +191,7 @@ impl Driver {
         .await;
     }
 
-    fn next_due(&self) -> Option<Moment> {
+    fn next_due(&self) -> Option<Instant> {
         let deadline = self.deadlines.first().map(|(at, _)| *at);
         let delayed = self.delayed.first().map(|(at, _)| *at);
         let silent = self.links.values().filter_map(Link::dead_at).min();
@@ -247,7 +247,7 @@ impl Driver {
         };
     }
 
-    fn connect_if_needed(&mut self, now: Moment) {
+    fn connect_if_needed(&mut self, now: Instant) {
         match &self.route {
             Route::None(at) if *at <= now && !self.deadlines.is_empty() => {}
             Route::None(_) | Route::Connecting(..) | Route::Linked(_) => return,
@@ -269,7 +269,7 @@ impl Driver {
         self.route = Route::Connecting(id, address);
     }
 
-    fn connected(&mut self, id: LinkId, established: Established, now: Moment) {
+    fn connected(&mut self, id: LinkId, established: Established, now: Instant) {
         let address = match &self.route {
             Route::Connecting(connecting, address) if *connecting == id => address.clone(),
             Route::Connecting(..) | Route::None(_) | Route::Linked(_) => return,
@@ -300,14 +300,14 @@ impl Driver {
 
     /// Abandons the current route and schedules the next connection attempt: immediately after the first failure, and
     /// with backoff after further ones.
-    fn fail_route(&mut self, reason: String, now: Moment) {
+    fn fail_route(&mut self, reason: String, now: Instant) {
         tracing::debug!(client = %self.options.name, %reason, failures = self.failures, "looking for another node");
         self.failures += 1;
         self.last_error = reason;
         self.route = Route::None(now + limits::pause(self.failures));
     }
 
-    fn lost(&mut self, id: LinkId, reason: String, now: Moment) {
+    fn lost(&mut self, id: LinkId, reason: String, now: Instant) {
         match &self.route {
             Route::Connecting(connecting, address) if *connecting == id => {
                 let address = address.clone();
@@ -340,7 +340,7 @@ impl Driver {
 
     /// Fails all pending requests after a node rejected the credentials. A request that an earlier attempt may have
     /// applied fails with an unknown outcome.
-    fn handle_rejection(&mut self, id: LinkId, problem: &Problem, now: Moment) {
+    fn handle_rejection(&mut self, id: LinkId, problem: &Problem, now: Instant) {
         self.lost(id, problem.detail.clone(), now);
         for (_, ticket) in std::mem::take(&mut self.deadlines) {
             let tickets: Vec<Ticket> = match self.batches.get(&ticket).map(Batch::tickets) {
@@ -376,7 +376,7 @@ impl Driver {
         }
     }
 
-    fn drop_silent_links(&mut self, now: Moment) {
+    fn drop_silent_links(&mut self, now: Instant) {
         let silent: Vec<LinkId> = self
             .links
             .iter()
@@ -388,7 +388,7 @@ impl Driver {
         }
     }
 
-    fn expire(&mut self, now: Moment) {
+    fn expire(&mut self, now: Instant) {
         while let Some((at, ticket)) = self.deadlines.first().copied()
             && at <= now
         {
@@ -414,7 +414,7 @@ impl Driver {
         self.finish(ticket, Err(error));
     }
 
-    fn delay(&mut self, ticket: Ticket, now: Moment) {
+    fn delay(&mut self, ticket: Ticket, now: Instant) {
         if let Some(pending) = self.requests.get_mut(&ticket) {
             pending.backoffs += 1;
             // The node asked for a delay, so back off even before the first retry.
@@ -424,7 +424,7 @@ impl Driver {
         }
     }
 
-    fn wake_delayed(&mut self, now: Moment) {
+    fn wake_delayed(&mut self, now: Instant) {
         while let Some((at, ticket)) = self.delayed.first().copied()
             && at <= now
         {
@@ -458,7 +458,7 @@ impl Driver {
         }
     }
 
-    fn send_ready(&mut self, now: Moment) {
+    fn send_ready(&mut self, now: Instant) {
         let Route::Linked(id) = self.route else {
             return;
         };

@@ -1,4 +1,4 @@
-use environment::Moment;
+use environment::Instant;
 use environment::channel::oneshot;
 
 use super::batch::NewBatch;
@@ -45,7 +45,7 @@ pub(crate) enum Call {
 /// A single request, as a caller sends it to the driver.
 pub(crate) struct NewRequest {
     pub(crate) operation: Operation,
-    pub(crate) deadline: Moment,
+    pub(crate) deadline: Instant,
     pub(crate) permits: Permits,
     pub(crate) responder: oneshot::Sender<Done>,
 }
@@ -104,7 +104,7 @@ pub(super) struct Pending {
     /// The connection on which the request awaits its response.
     pub(super) link: Option<LinkId>,
     /// The time until which the request is backing off.
-    pub(super) delayed: Option<Moment>,
+    pub(super) delayed: Option<Instant>,
     /// Whether an attempt ended without a response that reveals its outcome.
     pub(super) in_doubt: bool,
     pub(super) attempts: u32,
@@ -115,7 +115,7 @@ pub(super) struct Pending {
 pub(super) enum Caller {
     /// A caller that awaits only this request.
     Single {
-        deadline: Moment,
+        deadline: Instant,
         responder: oneshot::Sender<Done>,
         /// Released when the request finishes.
         _permits: Permits,

@@ -1,6 +1,6 @@
 //! The driver's handling of responses.
 
-use environment::Moment;
+use environment::Instant;
 
 use super::link::LinkId;
 use super::pending::{Kind, Response, Ticket};
@@ -10,7 +10,7 @@ use crate::wire::frames::{ErrorAnswer, FromServer, Outcome, Reply};
 use crate::wire::{Code, Problem, Retry};
 
 impl Driver {
-    pub(super) fn handle_responses(&mut self, id: LinkId, responses: Vec<(u64, FromServer)>, now: Moment) {
+    pub(super) fn handle_responses(&mut self, id: LinkId, responses: Vec<(u64, FromServer)>, now: Instant) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
@@ -64,7 +64,7 @@ impl Driver {
         }
     }
 
-    fn handle_reply(&mut self, id: LinkId, ticket: Ticket, reply: Reply, now: Moment) {
+    fn handle_reply(&mut self, id: LinkId, ticket: Ticket, reply: Reply, now: Instant) {
         self.record_success(id);
         match reply.outcome {
             Outcome::SessionExpired => self.handle_expired_session(ticket, reply, now),
@@ -86,7 +86,7 @@ impl Driver {
 
     /// Handles an expired session. The cluster did not apply this attempt, and has no record of earlier ones. If no
     /// earlier attempt has an unknown outcome, the request was never applied, so it is retried in a new session.
-    fn handle_expired_session(&mut self, ticket: Ticket, reply: Reply, now: Moment) {
+    fn handle_expired_session(&mut self, ticket: Ticket, reply: Reply, now: Instant) {
         let Some(pending) = self.requests.get_mut(&ticket) else {
             return;
         };
@@ -109,7 +109,7 @@ impl Driver {
         self.delay(ticket, now);
     }
 
-    fn handle_error(&mut self, id: LinkId, ticket: Ticket, error: ErrorAnswer, now: Moment) {
+    fn handle_error(&mut self, id: LinkId, ticket: Ticket, error: ErrorAnswer, now: Instant) {
         if error.code == Code::SessionExpired {
             return self.handle_expired_session(
                 ticket,
@@ -169,7 +169,7 @@ impl Driver {
 
     /// Switches to another node. The connection stays open until its outstanding responses arrive, because closing it
     /// would make their outcomes unknown.
-    fn switch_node(&mut self, id: LinkId, error: &ErrorAnswer, now: Moment) {
+    fn switch_node(&mut self, id: LinkId, error: &ErrorAnswer, now: Instant) {
         if self.route != Route::Linked(id) {
             return;
         }

@@ -141,13 +141,13 @@ impl Histogram {
 mod tests {
     use std::time::Duration;
 
-    use environment::measure::{self, Page};
+    use environment::metrics::{Histogram as Recorder, Page};
 
     use super::*;
 
     #[test]
     fn metrics_page_round_trips() {
-        let times = measure::Histogram::seconds();
+        let times = Recorder::seconds();
         (0..100).for_each(|_| times.time(Duration::from_micros(700)));
         let mut page = Page::default();
         page.histogram("a_seconds", "A.").shows(&[("peer", "2")], &times);

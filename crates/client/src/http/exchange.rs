@@ -1,7 +1,7 @@
 use std::error::Error;
 
 use environment::channel::oneshot;
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
@@ -25,7 +25,7 @@ pub(super) async fn exchange(
     name: &str,
     address: &str,
     request: &HttpRequest,
-    until: Moment,
+    until: Instant,
 ) -> Result<hyper::Response<Incoming>, Failed> {
     let failed = |sent: bool, reason: String| Failed {
         sent,

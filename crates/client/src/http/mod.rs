@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::HeaderMap;
@@ -328,7 +328,7 @@ impl Http {
         }
     }
 
-    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Moment, retries: u32) -> Attempt {
+    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Instant, retries: u32) -> Attempt {
         let (address, is_unconfirmed) = {
             let mut addresses = self.addresses.lock();
             let address = addresses.choose();
@@ -401,7 +401,7 @@ impl Http {
         &self,
         address: &str,
         response: hyper::Response<Incoming>,
-        until: Moment,
+        until: Instant,
     ) -> Result<HttpResponse, Failed> {
         let failed = |is_late: bool, reason: &str| Failed {
             sent: true,
@@ -449,7 +449,7 @@ impl Http {
         &self,
         address: &str,
         request: &HttpRequest,
-        until: Moment,
+        until: Instant,
     ) -> Result<hyper::Response<Incoming>, Failed> {
         let exchange = |request| exchange::exchange(&self.environment, &self.options.name, address, request, until);
         if self.is_local {

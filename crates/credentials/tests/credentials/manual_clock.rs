@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use environment::{BoxFuture, Clock, Moment};
+use environment::{BoxFuture, Clock, Instant};
 
 /// The initial wall-clock time.
 pub const START_MS: u64 = 1_800_000_000_000;
@@ -13,13 +13,13 @@ pub const START_MS: u64 = 1_800_000_000_000;
 pub struct ManualClock(pub AtomicU64);
 
 impl Clock for ManualClock {
-    fn now(&self) -> Moment {
-        Moment(Duration::from_millis(self.0.load(Ordering::Relaxed)))
+    fn now(&self) -> Instant {
+        Instant(Duration::from_millis(self.0.load(Ordering::Relaxed)))
     }
     fn wall_ms(&self) -> u64 {
         START_MS + self.0.load(Ordering::Relaxed)
     }
-    fn sleep_until(&self, _: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, _: Instant) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }
 }

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use client::wire::{ApplicationInfo, ChangeRecord, Status, WatchRecord, Watched};
-use environment::Moment;
+use environment::Instant;
 use futures::FutureExt;
 use machine::{Caller, Catalog, Index};
 use serde::Deserialize;
@@ -103,7 +103,7 @@ struct Watch {
     since: Option<Index>,
     sent: SentState,
     /// The time at which a record or heartbeat was last sent.
-    last_sent: Moment,
+    last_sent: Instant,
 }
 
 /// The state that the client has received. Its size is bounded by the size of the catalog.

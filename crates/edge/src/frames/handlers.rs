@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::wire::Code;
 use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
 use client::wire::limits::LEADER_WAIT_MS_MAX;
-use environment::{Moment, timeout};
+use environment::{Instant, timeout};
 use machine::{
     Action, Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError,
 };
@@ -79,7 +79,7 @@ impl Frames {
     }
 
     /// Submits a batch of commands as part of a single log entry.
-    async fn submit(&self, commands: Commands, client: &AuthenticatedClient, received: Moment) -> Responses {
+    async fn submit(&self, commands: Commands, client: &AuthenticatedClient, received: Instant) -> Responses {
         let Commands {
             correlations,
             mut requests,
@@ -125,7 +125,7 @@ impl Frames {
         responses
     }
 
-    fn observe(&self, received: Moment, request: &Request, index: Index) {
+    fn observe(&self, received: Instant, request: &Request, index: Index) {
         let completed = CompletedCommand {
             route: SUBMIT,
             application: &request.application,

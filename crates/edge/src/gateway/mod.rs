@@ -10,7 +10,7 @@ mod http;
 use std::sync::Arc;
 
 use client::wire::Code;
-use credentials::Keeper;
+use credentials::TlsReloader;
 use environment::{Environment, Listener};
 use machine::ClusterId;
 
@@ -43,7 +43,7 @@ pub struct GatewayOptions {
     /// Connection and timeout limits.
     pub limits: Limits,
     /// The TLS configuration for clients, or `None` if the gateway accepts only plaintext.
-    pub tls: Option<Arc<Keeper>>,
+    pub tls: Option<Arc<TlsReloader>>,
     /// Whether to reject plaintext and invalid client certificates, and to limit each host's unauthenticated connections.
     pub is_strict: bool,
     /// The binary's version, which is reported in the client protocol's handshake.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{Moment, timeout};
+use environment::{Instant, timeout};
 use machine::Term;
 use machine::kafka::{
     Code, Group, GroupStep, KafkaError, Operation, OperationResult, Phase, Request, group_permission,
@@ -35,13 +35,13 @@ struct CoordinatorState {
 struct GroupTimers {
     /// The group's generation and phase. `since` is the time at which this node first observed them.
     stage: (u32, Phase),
-    since: Moment,
-    last_seen: BTreeMap<String, Moment>,
+    since: Instant,
+    last_seen: BTreeMap<String, Instant>,
 }
 
 impl GroupTimers {
     /// Returns the step that an expired timeout requires for `group`, if any.
-    fn due(&mut self, group: &Group, now: Moment) -> Option<GroupStep> {
+    fn due(&mut self, group: &Group, now: Instant) -> Option<GroupStep> {
         if self.stage != (group.generation, group.phase) {
             (self.stage, self.since) = ((group.generation, group.phase), now);
         }
@@ -229,7 +229,7 @@ mod tests {
                     ..Member::default()
                 },
             );
-            let found = [0, ms - 1, ms].map(|ms| clocks.due(&group, Moment(Duration::from_millis(1_000_000 + ms))));
+            let found = [0, ms - 1, ms].map(|ms| clocks.due(&group, Instant(Duration::from_millis(1_000_000 + ms))));
             assert_eq!(found, [None, None, due]);
         }
     }

@@ -25,7 +25,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::measure::Rarely;
+use environment::metrics::Rarely;
 use environment::{BoxFuture, Environment, Stream, timeout};
 use kafka::messages::ByTopic;
 use machine::kafka::{Code, KafkaError};

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use environment::Moment;
+use environment::Instant;
 use kafka::batch::Batch;
 use kafka::compression::Budget;
 use kafka::messages::{
@@ -50,7 +50,7 @@ impl Connection {
         catalog: &Catalog,
         topic: &str,
         query: &OffsetQuery,
-        deadline: Moment,
+        deadline: Instant,
     ) -> Result<(i64, i64), KafkaError> {
         let (source, stream) = find(catalog, topic, query.partition)?;
         let extent = self.broker.topics.extent(&stream);
@@ -96,7 +96,7 @@ impl Broker {
         source: Source<'_>,
         stream: &str,
         since: TimeMs,
-        deadline: Moment,
+        deadline: Instant,
     ) -> Result<Option<(Offset, TimeMs)>, KafkaError> {
         let (mut from, end) = (self.topics.near(stream, since), self.topics.extent(stream).end);
         while from < end {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::response::Response;
 use client::wire::{Code, StageName};
 use environment::channel::{OwnedSemaphorePermit, Semaphore};
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
 use tracing::debug;
 
@@ -66,7 +66,7 @@ pub(crate) enum Routed<T> {
 
 /// The retry state of one write.
 pub(crate) struct RetryState {
-    deadline: Moment,
+    deadline: Instant,
     pause: Duration,
     holds: u32,
     /// The reason why an earlier attempt may have been applied, if any.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
-use environment::{Clock, Moment};
+use environment::{Clock, Instant};
 use hyper::body::{Body as _, Frame, SizeHint};
 
 /// The minimum interval between permission checks.
@@ -36,7 +36,7 @@ pub(crate) fn while_allowed(
 struct WhileAllowed {
     body: Body,
     clock: Arc<dyn Clock>,
-    last_checked: Moment,
+    last_checked: Instant,
     is_allowed: Box<dyn Fn() -> bool + Send>,
 }
 

@@ -9,7 +9,7 @@ use axum::http::{Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
-use credentials::{Accepted, Keeper, Purpose, Rewound};
+use credentials::{Accepted, Purpose, Rewound, TlsReloader};
 use environment::{BoxFuture, Stream, TimedOut, timeout};
 use futures::FutureExt;
 use hyper::body::Incoming;
@@ -228,7 +228,7 @@ async fn serve_kafka(
 /// Performs the TLS handshake, and records the client's certificate in `transport`. A failure is recorded as a rejected connection.
 async fn accept_tls(
     server: &Server,
-    tls: &Keeper,
+    tls: &TlsReloader,
     stream: Rewound,
     transport: &mut TransportInfo,
 ) -> Result<Box<dyn Stream>, ConnectionError> {

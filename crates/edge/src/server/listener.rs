@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::measure::Rarely;
+use environment::metrics::Rarely;
 use environment::{Environment, Listener, timeout};
 use futures::FutureExt;
 use tracing::{Instrument, debug_span};

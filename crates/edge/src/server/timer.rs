@@ -4,19 +4,19 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Mutex;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant as StdInstant};
 
-use environment::{BoxFuture, Environment, Moment};
+use environment::{BoxFuture, Environment, Instant};
 use hyper::rt::{Sleep, Timer};
 
 /// A hyper timer that uses the environment's clock.
 #[derive(Clone)]
 pub(crate) struct EnvironmentTimer {
     environment: Environment,
-    started: Moment,
-    // hyper uses `Instant`, which only the system clock can create. This instant corresponds to `started`, and only
+    started: Instant,
+    // hyper uses `std::time::Instant`, which only the system clock can create. This instant corresponds to `started`, and only
     // differences from it are used.
-    origin: Instant,
+    origin: StdInstant,
 }
 
 impl EnvironmentTimer {
@@ -25,7 +25,7 @@ impl EnvironmentTimer {
         EnvironmentTimer {
             started: environment.clock.now(),
             environment,
-            origin: Instant::now(),
+            origin: StdInstant::now(),
         }
     }
 }
@@ -36,12 +36,12 @@ impl Timer for EnvironmentTimer {
         Box::pin(Sleeping(Mutex::new(self.environment.clock.sleep_until(deadline))))
     }
 
-    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+    fn sleep_until(&self, deadline: StdInstant) -> Pin<Box<dyn Sleep>> {
         let deadline = self.started + deadline.saturating_duration_since(self.origin);
         Box::pin(Sleeping(Mutex::new(self.environment.clock.sleep_until(deadline))))
     }
 
-    fn now(&self) -> Instant {
+    fn now(&self) -> StdInstant {
         self.origin + (self.environment.clock.now() - self.started)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use client::wire::Trace;
 use client::{Http, HttpRequest, Options};
 use environment::channel::mpsc;
-use environment::measure::Rarely;
+use environment::metrics::Rarely;
 use environment::{Environment, timeout};
 
 use super::Observer;

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use environment::measure::{Counter, Gauge, Histogram, Page};
+use environment::metrics::{Counter, Gauge, Histogram, Page};
 
 use super::clients::Clients;
 

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use client::wire::{Trace, TraceList};
 use environment::channel::mpsc;
-use environment::measure::{Page, Rarely};
-use environment::{Environment, Moment, Network};
+use environment::metrics::{Page, Rarely};
+use environment::{Environment, Instant, Network};
 use machine::{Cluster, Index};
 
 use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_INTERVAL};
@@ -130,7 +130,7 @@ impl Observer {
         observer
     }
 
-    pub fn now(&self) -> Moment {
+    pub fn now(&self) -> Instant {
         self.environment.clock.now()
     }
 
@@ -153,7 +153,7 @@ impl Observer {
     /// is assumed to have been submitted when it was received.
     pub fn command_completed(
         &self,
-        received: Moment,
+        received: Instant,
         timings: Option<&RequestTimings>,
         completed: CompletedCommand<'_>,
     ) -> Option<Arc<Trace>> {
@@ -192,7 +192,7 @@ impl Observer {
             .is_some_and(|rest| rest == 0)
     }
 
-    fn trace(&self, timings: &RequestTimings, completed: &CompletedCommand<'_>, now: Moment) -> Trace {
+    fn trace(&self, timings: &RequestTimings, completed: &CompletedCommand<'_>, now: Instant) -> Trace {
         let recorded = timings.recorded();
         let here = completed.index.filter(|_| completed.leader.is_none());
         let times = here.zip(self.options.entry_times.as_ref());
@@ -228,7 +228,7 @@ impl Observer {
 
     /// Logs a slow command. A slow node affects many commands, so the message is rate-limited; the metric counts them
     /// all.
-    fn log(&self, trace: &Trace, now: Moment) {
+    fn log(&self, trace: &Trace, now: Instant) {
         let Some(also) = self.slow_log.happened(now) else {
             return;
         };

@@ -1,5 +1,5 @@
 use client::wire::TRACEPARENT_HEADER;
-use environment::Chance;
+use environment::RandomSource;
 
 use axum::http::HeaderMap;
 
@@ -17,7 +17,7 @@ pub(crate) struct SpanContext {
 
 impl SpanContext {
     /// Continues the caller's trace, or starts a new one if the caller sent no valid parent.
-    pub fn of(provided: Option<Parent>, rng: &dyn Chance) -> SpanContext {
+    pub fn of(provided: Option<Parent>, rng: &dyn RandomSource) -> SpanContext {
         // An all-zero id is invalid in this format.
         let number = || rng.next_u64().max(1);
         match provided {
@@ -94,7 +94,7 @@ mod tests {
 
     struct Fixed;
 
-    impl Chance for Fixed {
+    impl RandomSource for Fixed {
         fn next_u64(&self) -> u64 {
             0x0102_0304_0506_0708
         }

@@ -2,7 +2,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use client::wire::{StageName, Trace, TraceStage};
-use environment::{Chance, Moment};
+use environment::{Instant, RandomSource};
 use machine::{NodeId, StageTimes};
 
 use super::parent::{Parent, SpanContext};
@@ -11,21 +11,21 @@ use super::parent::{Parent, SpanContext};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
     /// The time at which the commands were batched and the entry was proposed.
-    pub batched: Option<Moment>,
+    pub batched: Option<Instant>,
     /// The time at which the entry became durable in the leader's own log.
-    pub appended: Option<Moment>,
+    pub appended: Option<Instant>,
     /// The time at which the leader learned that the entry was committed.
-    pub committed: Option<Moment>,
+    pub committed: Option<Instant>,
     /// The time at which apply started.
-    pub apply_started: Option<Moment>,
+    pub apply_started: Option<Instant>,
     /// The time at which apply finished.
-    pub applied: Option<Moment>,
+    pub applied: Option<Instant>,
 }
 
 /// The timings that are recorded for a request as it passes through the edge.
 #[derive(Debug)]
 pub(crate) struct RequestTimings {
-    pub received: Moment,
+    pub received: Instant,
     parent: Option<Parent>,
     /// Whether the client requested a trace.
     trace_requested: bool,
@@ -36,7 +36,7 @@ pub(crate) struct RequestTimings {
 #[derive(Debug, Default, Clone)]
 pub(super) struct RecordedTimings {
     /// The time at which the request was last submitted to the cluster.
-    pub submitted: Option<Moment>,
+    pub submitted: Option<Instant>,
     pub waits: Vec<Wait>,
     /// The leader's part of the trace.
     leader: Option<Trace>,
@@ -46,12 +46,12 @@ pub(super) struct RecordedTimings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Wait {
     pub stage: StageName,
-    pub from: Moment,
-    pub to: Moment,
+    pub from: Instant,
+    pub to: Instant,
 }
 
 impl RequestTimings {
-    pub fn new(received: Moment, provided: Option<Parent>, trace_requested: bool) -> RequestTimings {
+    pub fn new(received: Instant, provided: Option<Parent>, trace_requested: bool) -> RequestTimings {
         RequestTimings {
             received,
             parent: provided,
@@ -62,7 +62,7 @@ impl RequestTimings {
     }
 
     /// Returns the request's span context, and generates it on first use.
-    pub fn span_context(&self, rng: &dyn Chance) -> SpanContext {
+    pub fn span_context(&self, rng: &dyn RandomSource) -> SpanContext {
         let fresh = || SpanContext {
             sampled: self.is_recorded(),
             ..SpanContext::of(self.parent, rng)
@@ -76,12 +76,12 @@ impl RequestTimings {
     }
 
     /// Records that the request was submitted to the cluster.
-    pub fn submitted(&self, at: Moment) {
+    pub fn submitted(&self, at: Instant) {
         self.update(|recorded| recorded.submitted = Some(at));
     }
 
     /// Records that the request spent an interval in `stage`.
-    pub fn waited(&self, stage: StageName, from: Moment, to: Moment) {
+    pub fn waited(&self, stage: StageName, from: Instant, to: Instant) {
         self.update(|recorded| recorded.waits.push(Wait { stage, from, to }));
     }
 
@@ -142,13 +142,13 @@ impl RequestTimings {
 
 /// The timings from which a request's stages are computed.
 pub(super) struct Timeline<'a> {
-    pub received: Moment,
+    pub received: Instant,
     pub recorded: &'a RecordedTimings,
     /// The times of the entry that contains the command, if this node proposed it.
     pub entry: EntryTimes,
     /// The leader's part of the trace.
     pub leader: Option<&'a Trace>,
-    pub completed: Moment,
+    pub completed: Instant,
 }
 
 impl Timeline<'_> {
@@ -161,7 +161,7 @@ impl Timeline<'_> {
     /// Returns the stages, ordered by start time.
     pub fn stages(&self) -> Vec<TraceStage> {
         let mut stages = Vec::with_capacity(8);
-        let mut stage = |stage: StageName, from: Moment, to: Moment| {
+        let mut stage = |stage: StageName, from: Instant, to: Instant| {
             stages.push(TraceStage {
                 stage,
                 node: None,
@@ -231,8 +231,8 @@ pub(super) fn microseconds(duration: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    fn at(microseconds: u64) -> Moment {
-        Moment(Duration::from_micros(microseconds))
+    fn at(microseconds: u64) -> Instant {
+        Instant(Duration::from_micros(microseconds))
     }
 
     fn format_stages(stages: &[TraceStage]) -> Vec<String> {

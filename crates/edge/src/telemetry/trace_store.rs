@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use client::wire::{Trace, TraceList};
-use environment::Moment;
+use environment::Instant;
 
 use crate::limits::{TRACE_SLOWEST_TIME, TRACES_RECENT_MAX, TRACES_SLOWEST_MAX};
 
@@ -19,7 +19,7 @@ pub(super) struct TraceStore {
 #[derive(Debug, Default)]
 struct Traces {
     /// Slowest first.
-    slowest: Vec<(Moment, Arc<Trace>)>,
+    slowest: Vec<(Instant, Arc<Trace>)>,
     /// Newest first.
     recent: VecDeque<Arc<Trace>>,
 }
@@ -31,7 +31,7 @@ impl TraceStore {
     }
 
     /// Adds a trace to the slowest if it qualifies, and to the recent ones if `recent` is set.
-    pub fn insert(&self, trace: Arc<Trace>, recent: bool, now: Moment) {
+    pub fn insert(&self, trace: Arc<Trace>, recent: bool, now: Instant) {
         let mut traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
         if recent {
             traces.recent.push_front(trace.clone());
@@ -53,7 +53,7 @@ impl TraceStore {
     }
 
     /// Returns the recent traces, and the slowest traces that have not expired.
-    pub fn list(&self, now: Moment) -> TraceList {
+    pub fn list(&self, now: Instant) -> TraceList {
         let traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
         let slowest = traces.slowest.iter().filter(|(at, _)| now - *at < TRACE_SLOWEST_TIME);
         TraceList {
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn slowest_traces_raise_the_threshold() {
         let store = TraceStore::default();
-        let now = Moment(Duration::from_secs(1));
+        let now = Instant(Duration::from_secs(1));
         for total in 1..=TRACES_SLOWEST_MAX as u64 {
             assert!(store.is_slow(total));
             store.insert(trace(total), false, now);
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn slow_traces_expire() {
         let store = TraceStore::default();
-        let then = Moment(Duration::from_secs(1));
+        let then = Instant(Duration::from_secs(1));
         store.insert(trace(1000), true, then);
         let later = then + TRACE_SLOWEST_TIME;
         assert!(store.list(later).slowest.is_empty());

@@ -197,7 +197,7 @@ async fn slow_and_sampled_commands_are_traced() {
 
 #[tokio::test]
 async fn requests_connections_and_bytes_are_counted() {
-    let more = |page: &mut environment::measure::Page| page.gauge("seachange_more", "Of the node.").is(7_u64);
+    let more = |page: &mut environment::metrics::Page| page.gauge("seachange_more", "Of the node.").is(7_u64);
     let served = leader(|options| options.observe.page = Some(Arc::new(more))).await;
     served.http.post(TRANSFER, "{}").await;
     served.http.post("/v1/apps/ledger/commands/trap", "{}").await;

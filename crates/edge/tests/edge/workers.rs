@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use edge::limits::DECOMPRESSION_TIME_MAX;
 use edge::{Edge, EdgeOptions, KafkaPort};
-use environment::{BoxFuture, Clock, Environment, Moment};
+use environment::{BoxFuture, Clock, Environment, Instant};
 use kafka::batch;
 use kafka::limits::GZIP_MEMBERS_MAX;
 use kafka::messages::Produce;
@@ -32,18 +32,18 @@ struct SlowWorkers {
 }
 
 impl Clock for SlowWorkers {
-    fn now(&self) -> Moment {
+    fn now(&self) -> Instant {
         if thread::current().id() == self.network_thread {
             return self.real.now();
         }
-        Moment(self.step * self.readings.fetch_add(1, Ordering::Relaxed))
+        Instant(self.step * self.readings.fetch_add(1, Ordering::Relaxed))
     }
 
     fn wall_ms(&self) -> u64 {
         self.real.wall_ms()
     }
 
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         self.real.sleep_until(deadline)
     }
 }

@@ -10,9 +10,9 @@ mod system;
 use std::fs::File;
 use std::io::Read;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
 
-use crate::{BoxFuture, Chance, Clock, Environment, Moment, Pace, Tasks};
+use crate::{BoxFuture, Clock, Environment, Instant, Pace, RandomSource, Tasks};
 
 pub use disk::{RealDisk, write_privately};
 pub use network::RealNetwork;
@@ -49,15 +49,15 @@ fn with_tasks(tasks: RealTasks) -> Environment {
 struct RealClock;
 
 impl RealClock {
-    fn origin() -> Instant {
-        static ORIGIN: OnceLock<Instant> = OnceLock::new();
-        *ORIGIN.get_or_init(Instant::now)
+    fn origin() -> StdInstant {
+        static ORIGIN: OnceLock<StdInstant> = OnceLock::new();
+        *ORIGIN.get_or_init(StdInstant::now)
     }
 }
 
 impl Clock for RealClock {
-    fn now(&self) -> Moment {
-        Moment(RealClock::origin().elapsed())
+    fn now(&self) -> Instant {
+        Instant(RealClock::origin().elapsed())
     }
 
     fn wall_ms(&self) -> u64 {
@@ -66,7 +66,7 @@ impl Clock for RealClock {
             .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
     }
 
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let at = RealClock::origin() + deadline.0.min(Duration::from_secs(60 * 60 * 24 * 365));
         Box::pin(tokio::time::sleep_until(at.into()))
     }
@@ -105,7 +105,7 @@ const WORKER_STACK_BYTES: usize = 144 << 20;
 
 struct OsRandom;
 
-impl Chance for OsRandom {
+impl RandomSource for OsRandom {
     fn next_u64(&self) -> u64 {
         let mut bytes = [0; 8];
         match OsRandom::source().and_then(|mut source| source.read_exact(&mut bytes)) {

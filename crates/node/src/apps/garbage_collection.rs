@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Body, Catalog, DropModule, NodeId, TimeMs};
 
 use crate::background::{Due, Duty, LeaderView};
@@ -11,7 +11,7 @@ use crate::limits::COLLECTION_INTERVAL;
 
 #[derive(Default)]
 pub(crate) struct GarbageCollection {
-    due: Moment,
+    due: Instant,
     /// The last catalog that had no version to retire, to avoid checking it again.
     settled: Option<Arc<Catalog>>,
 }

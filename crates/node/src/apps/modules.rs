@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use host::{Registry, transform};
 use machine::{
     ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Machine, NodeReady, Readiness, TransformError,
@@ -25,7 +25,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The result of preparing a version, and the earliest time for a retry.
 struct Prepared {
     readiness: Readiness,
-    retry_at: Moment,
+    retry_at: Instant,
 }
 
 /// Preparation results, keyed by the version's code, application and number, the digest of its contract's programs, and

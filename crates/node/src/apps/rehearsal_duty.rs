@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Body, ChangeId, Index, OpenWindow, change};
 
 use crate::background::{Due, Duty, LeaderView};
@@ -10,7 +10,7 @@ use crate::limits::REHEARSAL_WINDOW;
 
 /// For each change, the currently open window and the time at which this leader first saw it.
 #[derive(Default)]
-pub(crate) struct Rehearsals(BTreeMap<ChangeId, (Index, Moment)>);
+pub(crate) struct Rehearsals(BTreeMap<ChangeId, (Index, Instant)>);
 
 impl Duty for Rehearsals {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {

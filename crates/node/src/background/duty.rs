@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Body, Catalog, Level, NodeId, TimeMs};
 
 use crate::raft::MemberView;
@@ -22,7 +22,7 @@ pub(crate) struct LeaderView<'l> {
     /// This node's id.
     pub(crate) node: NodeId,
     /// Local monotonic time, for measuring durations.
-    pub(crate) now: Moment,
+    pub(crate) now: Instant,
     /// The log time that the next entry would have.
     pub(crate) log_time: TimeMs,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use machine::{Catalog, Index};
 
 use crate::limits::EXECUTOR_INTERVAL;
@@ -58,7 +58,7 @@ impl StateWatch {
         self.state.catalog()
     }
 
-    pub fn now(&self) -> Moment {
+    pub fn now(&self) -> Instant {
         self.environment.clock.now()
     }
 }

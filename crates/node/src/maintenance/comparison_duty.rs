@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::Body;
 
 use super::scrub::scan_interval;
@@ -11,11 +11,11 @@ use crate::limits::COMPARE_RETRY;
 
 pub(crate) struct Marks {
     interval: Duration,
-    last: Moment,
+    last: Instant,
 }
 
 impl Marks {
-    pub fn new(interval: Duration, now: Moment) -> Marks {
+    pub fn new(interval: Duration, now: Instant) -> Marks {
         Marks { interval, last: now }
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::NodeId;
 
 use crate::raft::MemberView;
 
 /// For each unresponsive member, the time at which this leader first saw it unresponsive.
 #[derive(Default)]
-pub struct Absent(BTreeMap<NodeId, Moment>);
+pub struct Absent(BTreeMap<NodeId, Instant>);
 
 impl Absent {
     /// Records the members' status at `now`, and returns the members that have been unresponsive for at least `threshold`.
@@ -18,7 +18,7 @@ impl Absent {
         &mut self,
         members: &[MemberView],
         me: NodeId,
-        now: Moment,
+        now: Instant,
         threshold: Duration,
     ) -> BTreeSet<NodeId> {
         let silent = members.iter().filter(|member| member.node != me && !member.alive);
@@ -48,7 +48,7 @@ mod tests {
             [member(1, false), member(2, false)],
             [member(1, false), member(2, true)],
         );
-        let started = Moment::default();
+        let started = Instant::default();
         let mut absent = Absent::default();
         let mut observe =
             |members: &[MemberView], after| absent.observe(members, NodeId(1), started + after, ABSENT_AFTER);

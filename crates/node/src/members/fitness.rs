@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use environment::measure::{Counter, Gauge};
+use environment::metrics::{Counter, Gauge};
 use store::log::Log;
 
 /// Maximum scheduling delay that is acceptable for a leader.

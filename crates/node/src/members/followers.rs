@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Index, NodeId};
 use parking_lot::Mutex;
 use store::log::Log;
@@ -25,10 +25,10 @@ pub struct Followers(Arc<Mutex<Observations>>);
 #[derive(Default)]
 struct Observations {
     /// For each caught-up member, the time at which it caught up.
-    near: BTreeMap<NodeId, Moment>,
+    near: BTreeMap<NodeId, Instant>,
     /// The time of the last sample, the last log index at that time, and the last log index at least [`IN_FLIGHT_ALLOWANCE`] before
     /// that.
-    ended: Option<(Moment, Index, Index)>,
+    ended: Option<(Instant, Index, Index)>,
     rates: BTreeMap<NodeId, CatchUpRate>,
     copies: BTreeMap<NodeId, SnapshotTransfer>,
 }
@@ -36,8 +36,8 @@ struct Observations {
 /// A member's lag in bytes at two points in time.
 #[derive(Debug, Clone, Copy)]
 struct CatchUpRate {
-    before: (Moment, u64),
-    now: (Moment, u64),
+    before: (Instant, u64),
+    now: (Instant, u64),
 }
 
 /// A snapshot that a member is downloading from this node.
@@ -50,7 +50,7 @@ struct SnapshotTransfer {
 impl Followers {
     /// Records the members' progress at `now`. Returns the members that have been close to the `last` entry for at
     /// least `PROMOTE_AFTER`.
-    pub fn observe(&self, members: &[MemberView], log: &Log, last: Index, now: Moment) -> BTreeSet<NodeId> {
+    pub fn observe(&self, members: &[MemberView], log: &Log, last: Index, now: Instant) -> BTreeSet<NodeId> {
         let mut seen = self.0.lock();
         seen.copies.retain(|node, copying| {
             let member = members.iter().find(|member| member.node == *node);
@@ -112,7 +112,7 @@ impl Observations {
         copying.map_or(0, |copying| copying.left) + log.bytes_after(from.unwrap_or_default())
     }
 
-    fn near(&mut self, members: &[MemberView], last: Index, now: Moment) -> BTreeSet<NodeId> {
+    fn near(&mut self, members: &[MemberView], last: Index, now: Instant) -> BTreeSet<NodeId> {
         let (at, then, earlier) = self.ended.unwrap_or((now, last, last));
         let ended = if now - at >= IN_FLIGHT_ALLOWANCE {
             (now, last, then)
@@ -165,7 +165,7 @@ mod tests {
                 matched: Some(Index(matched)),
                 alive: true,
             };
-            !seen.near(&[member], last, Moment::default() + after).is_empty()
+            !seen.near(&[member], last, Instant::default() + after).is_empty()
         };
         assert!(!observe(1000, Duration::ZERO));
         assert!(observe(1000, PROMOTE_AFTER));
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn catch_up_estimate_uses_recent_rate() {
-        let at = |seconds, lag_bytes| (Moment::default() + Duration::from_secs(seconds), lag_bytes);
+        let at = |seconds, lag_bytes| (Instant::default() + Duration::from_secs(seconds), lag_bytes);
         let rate = |before, now| CatchUpRate { before, now };
         let comes = rate(at(0, 900), at(2, 700));
         assert_eq!(comes.time_for(600), Some(Duration::from_secs(6)));

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use machine::log::codec::Codec;
 use machine::{Feature, Index, NodeId};
 use store::log::Log;
@@ -129,14 +129,14 @@ impl LeadershipMonitor {
 
 /// State for one period during which this node is the leader.
 struct Tenure {
-    began: Moment,
+    began: Instant,
     /// Index of the last leadership transfer request that this leader has handled.
     handled: Index,
-    parked_since: Option<Moment>,
+    parked_since: Option<Instant>,
     /// Earliest time of the next handover attempt.
-    next: Moment,
+    next: Instant,
     /// The time of the last sample, and the number of commands received directly from clients until then.
-    direct_commands: (Moment, u64),
+    direct_commands: (Instant, u64),
 }
 
 impl Tenure {
@@ -144,7 +144,7 @@ impl Tenure {
     fn handover_reason(
         &self,
         monitor: &LeadershipMonitor,
-        now: Moment,
+        now: Instant,
     ) -> Option<(&'static str, Option<TransferReason>)> {
         let parked = self.parked_since.is_some_and(|since| now - since >= PARKED_MAX);
         match () {
@@ -163,7 +163,7 @@ impl Tenure {
 
     /// Returns whether no client has sent a command directly to this node recently. Either there are no clients, or
     /// they cannot reach this node.
-    fn has_no_direct_clients(&mut self, monitor: &LeadershipMonitor, now: Moment) -> bool {
+    fn has_no_direct_clients(&mut self, monitor: &LeadershipMonitor, now: Instant) -> bool {
         let (at, before) = self.direct_commands;
         if now - at < REACH_INTERVAL {
             return false;

@@ -126,7 +126,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use environment::Moment;
+    use environment::Instant;
     use machine::{Catalog, ClusterCatalog, Index, Level, Node, TimeMs};
 
     use super::*;
@@ -177,7 +177,7 @@ mod tests {
                 caught_up: &near,
                 levels: &BTreeMap::new(),
                 node: NodeId(1),
-                now: Moment::default() + after,
+                now: Instant::default() + after,
                 log_time: TimeMs(0),
             };
             duty.next(&view).map(|due| match due.body {
@@ -216,7 +216,7 @@ mod tests {
                 caught_up: &[NodeId(4)].into(),
                 levels: &BTreeMap::new(),
                 node: NodeId(1),
-                now: Moment::default(),
+                now: Instant::default(),
                 log_time: TimeMs(0),
             };
             assert_eq!(Members::default().next(&view).is_none(), old_is_alive);

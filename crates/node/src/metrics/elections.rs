@@ -2,18 +2,18 @@
 
 use std::collections::VecDeque;
 
-use environment::Moment;
+use environment::Instant;
 use parking_lot::Mutex;
 
 use crate::limits::{ELECTIONS_MAX, ELECTIONS_WINDOW};
 
 /// The start times of recent terms. Each term counts as an election, whether or not it produced a leader.
 #[derive(Debug, Default)]
-pub struct Elections(Mutex<VecDeque<Moment>>);
+pub struct Elections(Mutex<VecDeque<Instant>>);
 
 impl Elections {
     /// Records the start of a term.
-    pub fn record(&self, now: Moment) {
+    pub fn record(&self, now: Instant) {
         let mut times = self.0.lock();
         times.push_back(now);
         if times.len() > ELECTIONS_MAX {
@@ -22,7 +22,7 @@ impl Elections {
     }
 
     /// Returns the number of elections within the last `ELECTIONS_WINDOW`.
-    pub fn recent_count(&self, now: Moment) -> u64 {
+    pub fn recent_count(&self, now: Instant) -> u64 {
         let times = self.0.lock();
         times.iter().filter(|at| now - **at < ELECTIONS_WINDOW).count() as u64
     }
@@ -36,11 +36,11 @@ mod tests {
     fn elections_are_counted_within_window() {
         let elections = Elections::default();
         for _ in 0..=ELECTIONS_MAX {
-            elections.record(Moment::default());
+            elections.record(Instant::default());
         }
-        let just = Moment::default() + ELECTIONS_WINDOW;
+        let just = Instant::default() + ELECTIONS_WINDOW;
         elections.record(just);
-        assert_eq!(elections.recent_count(Moment::default()), ELECTIONS_MAX as u64);
+        assert_eq!(elections.recent_count(Instant::default()), ELECTIONS_MAX as u64);
         assert_eq!(elections.recent_count(just), 1);
     }
 }

@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Index, StageTimes};
 
 use crate::limits::ENTRY_TIMES;
@@ -10,23 +10,23 @@ use crate::limits::ENTRY_TIMES;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
     /// Time at which the entry was batched and proposed. It is set only on the proposing node.
-    pub batched: Option<Moment>,
+    pub batched: Option<Instant>,
     /// Time at which the entry became durable in the local log.
-    pub appended: Option<Moment>,
+    pub appended: Option<Instant>,
     /// Time at which the entry was known to be committed.
-    pub committed: Option<Moment>,
+    pub committed: Option<Instant>,
     /// Time at which apply started.
-    pub apply_started: Option<Moment>,
+    pub apply_started: Option<Instant>,
     /// Time at which apply finished.
-    pub applied: Option<Moment>,
+    pub applied: Option<Instant>,
 }
 
 impl EntryTimes {
     /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `responded` are
     /// the times at which the command arrived and its reply was ready.
-    pub fn relative_to(&self, received: Moment, responded: Moment) -> StageTimes {
+    pub fn relative_to(&self, received: Instant, responded: Instant) -> StageTimes {
         let microseconds = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        let after = |at: Option<Moment>| Some(microseconds(at? - received));
+        let after = |at: Option<Instant>| Some(microseconds(at? - received));
         if self.applied.is_some_and(|applied| applied < received) {
             return StageTimes {
                 responded: microseconds(responded - received),
@@ -86,7 +86,7 @@ impl Entries {
     }
 
     /// Records that an entry reached `stage` at time `at`.
-    pub fn record(&self, index: Index, stage: Stage, at: Moment) {
+    pub fn record(&self, index: Index, stage: Stage, at: Instant) {
         let stamp = &self.slot(index)[stage as usize];
         stamp.index.store(0, Ordering::Release);
         let nanoseconds = u64::try_from(at.0.as_nanos()).unwrap_or(u64::MAX);
@@ -109,13 +109,13 @@ impl Entries {
 }
 
 impl Stamp {
-    fn read(&self, index: Index) -> Option<Moment> {
+    fn read(&self, index: Index) -> Option<Instant> {
         if index.0 == 0 || self.index.load(Ordering::Acquire) != index.0 {
             return None;
         }
         let nanoseconds = self.nanoseconds.load(Ordering::Acquire);
         let still = self.index.load(Ordering::Acquire) == index.0;
-        still.then(|| Moment(Duration::from_nanos(nanoseconds)))
+        still.then(|| Instant(Duration::from_nanos(nanoseconds)))
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn overwritten_times_are_not_misattributed() {
         let entries = Entries::default();
-        let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
+        let at = |milliseconds| Instant(Duration::from_millis(milliseconds));
         entries.record(Index(7), Stage::Appended, at(3));
         entries.record(Index(7), Stage::Applied, at(5));
         let known = entries.times(Index(7));

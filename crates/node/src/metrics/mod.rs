@@ -7,8 +7,8 @@ mod peers;
 
 use std::sync::Arc;
 
-use environment::measure::{Counter, Gauge, Histogram, LogThrottle};
-use environment::{Clock, Moment};
+use environment::metrics::{Counter, Gauge, Histogram, LogThrottle};
+use environment::{Clock, Instant};
 use machine::{Entry, FailureCode, Index, NodeId, Outcome, Output, SubmitError};
 use tracing::{debug, error, info, warn};
 
@@ -192,8 +192,8 @@ impl Metrics {
         index: Index,
         entry: Option<&[u8]>,
         output: Option<&Output>,
-        started: Moment,
-    ) -> Moment {
+        started: Instant,
+    ) -> Instant {
         let now = self.clock.now();
         let took = now - started;
         if took >= APPLY_SLOW {

@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use environment::Moment;
-use environment::measure::{Counter, Histogram};
+use environment::Instant;
+use environment::metrics::{Counter, Histogram};
 use machine::NodeId;
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -16,7 +16,7 @@ pub struct PeerMetricsMap(RwLock<BTreeMap<NodeId, Arc<PeerMetrics>>>);
 
 impl PeerMetricsMap {
     /// Returns the metrics for `peer`, creating them if necessary. A new peer's silence is measured from `now`.
-    pub fn of(&self, peer: NodeId, now: Moment) -> Arc<PeerMetrics> {
+    pub fn of(&self, peer: NodeId, now: Instant) -> Arc<PeerMetrics> {
         if let Some(known) = self.0.read().get(&peer) {
             return known.clone();
         }
@@ -48,7 +48,7 @@ pub struct PeerMetrics {
 }
 
 impl PeerMetrics {
-    fn new(peer: NodeId, now: Moment) -> PeerMetrics {
+    fn new(peer: NodeId, now: Instant) -> PeerMetrics {
         PeerMetrics {
             peer,
             append: Histogram::seconds(),
@@ -60,13 +60,13 @@ impl PeerMetrics {
     }
 
     /// Records that the peer has synced the entries that were sent at `sent_at`.
-    pub fn appended(&self, sent_at: Moment, now: Moment) {
+    pub fn appended(&self, sent_at: Instant, now: Instant) {
         self.append.time(now - sent_at);
         self.reached(now);
     }
 
     /// Records a response from the peer.
-    pub fn reached(&self, now: Moment) {
+    pub fn reached(&self, now: Instant) {
         self.last_contact_ms.store(milliseconds(now), Ordering::Relaxed);
         if self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel) {
             info!(peer = %self.peer, "peer is responding again");
@@ -74,7 +74,7 @@ impl PeerMetrics {
     }
 
     /// Records a failed call. If the peer has been silent for `PEER_SILENT`, logs one warning for the whole outage.
-    pub fn failed(&self, now: Moment, reason: &dyn std::fmt::Display) {
+    pub fn failed(&self, now: Instant, reason: &dyn std::fmt::Display) {
         self.failures.increment();
         let silent_ms = milliseconds(now).saturating_sub(self.last_contact_ms.load(Ordering::Relaxed));
         let is_lost = u128::from(silent_ms) >= PEER_SILENT.as_millis();
@@ -89,7 +89,7 @@ impl PeerMetrics {
     }
 }
 
-fn milliseconds(moment: Moment) -> u64 {
+fn milliseconds(moment: Instant) -> u64 {
     u64::try_from(moment.0.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn peer_is_lost_only_after_sustained_silence() {
         let all = PeerMetricsMap::default();
-        let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
+        let at = |milliseconds| Instant(Duration::from_millis(milliseconds));
         let peer = all.of(NodeId(2), at(3000));
         peer.failed(at(3060), &"late");
         peer.reached(at(5000));

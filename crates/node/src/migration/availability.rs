@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use client::Error;
 use client::wire::{Code, HandoverRecord, ServedBy};
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use machine::{Catalog, Fence, Index, Reads};
 use tracing::warn;
 
@@ -63,10 +63,10 @@ pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
 
 /// The cutover in progress, identified by the number of fences, and when it was first observed.
 #[derive(Default)]
-struct CutoverTimer(Option<(u64, Moment)>);
+struct CutoverTimer(Option<(u64, Instant)>);
 
 impl CutoverTimer {
-    fn fault(&mut self, finding: Finding, fences: u64, now: Moment) -> Option<String> {
+    fn fault(&mut self, finding: Finding, fences: u64, now: Instant) -> Option<String> {
         let running = self.0.take().filter(|(of, _)| *of == fences);
         match finding {
             Finding::Served => None,
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn only_a_stuck_cutover_is_a_fault() {
         let mut timer = CutoverTimer::default();
-        let mut is_fault = |finding, fences, after| timer.fault(finding, fences, Moment::default() + after).is_some();
+        let mut is_fault = |finding, fences, after| timer.fault(finding, fences, Instant::default() + after).is_some();
         let late = CUTOVER_MAX + Duration::from_millis(1);
         assert!(!is_fault(Finding::Cutover, 1, Duration::ZERO));
         assert!(!is_fault(Finding::Cutover, 1, CUTOVER_MAX));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use environment::channel::{mpsc, oneshot};
-use environment::{Moment, Stream, timeout};
+use environment::{Instant, Stream, timeout};
 use machine::NodeId;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWriteExt, BufReader};
@@ -57,7 +57,7 @@ struct Link {
     waiting: Vec<oneshot::Sender<Result<Connection, Failed>>>,
     /// Number of connection attempts in progress, and the start time of the latest.
     attempts: usize,
-    attempted: Moment,
+    attempted: Instant,
     /// Time without a response after which the next connection will be considered unresponsive.
     silence_timeout: Duration,
     /// The [`environment::Network::certificate_number`] at the last attempt.
@@ -137,7 +137,7 @@ impl Caller {
         }
     }
 
-    fn now(&self) -> Moment {
+    fn now(&self) -> Instant {
         self.peers.environment().clock.now()
     }
 
@@ -251,7 +251,7 @@ struct Waiting {
     callers: BTreeMap<u64, oneshot::Sender<Frame>>,
     next_id: u64,
     /// Time of the first request since the last response.
-    silent_since: Option<Moment>,
+    silent_since: Option<Instant>,
     /// Whether any response has arrived on this connection.
     has_response: bool,
 }
@@ -301,7 +301,7 @@ impl Connection {
 
     /// Registers a call, and returns its id and the receiver for its response. Returns `None` if too many calls are
     /// pending or the connection is closed.
-    fn register_call(&self, now: Moment) -> Option<(u64, oneshot::Receiver<Frame>)> {
+    fn register_call(&self, now: Instant) -> Option<(u64, oneshot::Receiver<Frame>)> {
         let mut waiting = self.waiting.lock();
         let waiting = waiting.as_mut()?;
         if waiting.callers.len() >= PEER_CALLS_MAX {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use environment::channel::{mpsc, oneshot};
-use environment::{Disk, Environment, Moment};
+use environment::{Disk, Environment, Instant};
 use host::{Host, RehearsalHost};
 use machine::{Index, Level, Output, RowSums, Scanned, Stop, World};
 use parking_lot::RwLock;
@@ -585,7 +585,7 @@ fn scan(
 
 struct Checkpoints {
     running: bool,
-    last: Moment,
+    last: Instant,
     /// Time spent applying entries since the last checkpoint began.
     applying: Duration,
     /// The start offsets of trimmed streams that the checkpoint in progress will make durable.

@@ -1,6 +1,6 @@
 //! Delivers the replies to the requests in an entry. A reply can be produced only from an applied entry.
 
-use environment::Moment;
+use environment::Instant;
 use environment::channel::oneshot;
 use machine::{Output, Reply, SubmitError};
 use tracing::debug;
@@ -17,7 +17,7 @@ pub async fn deliver(
     waiting: impl Iterator<Item = (usize, oneshot::Sender<Result<Vec<Reply>, SubmitError>>)> + Send,
     group: &Group,
     metrics: &Metrics,
-    packed: Moment,
+    packed: Instant,
 ) {
     let error = match proposal.outcome().await {
         Ok((index, Applied::Output(Output::Replies(replies)))) => {

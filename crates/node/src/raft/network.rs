@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use environment::channel::mpsc;
-use environment::{Clock, Moment, Stream};
+use environment::{Clock, Instant, Stream};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -115,7 +115,7 @@ impl Network {
         Ok(response)
     }
 
-    fn now(&self) -> Moment {
+    fn now(&self) -> Instant {
         self.peers.environment().clock.now()
     }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 
 use environment::channel::mpsc;
-use environment::{Environment, Moment, timeout};
+use environment::{Environment, Instant, timeout};
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use tokio::io::AsyncRead;
@@ -30,11 +30,11 @@ pub(super) struct InFlight {
     previous: Option<LogId>,
     /// The request's last entry, or `previous` if the request has no entries.
     last: Option<LogId>,
-    sent_at: Moment,
+    sent_at: Instant,
 }
 
 impl InFlight {
-    pub(super) fn new(request: &AppendEntriesRequest<Types>, sent_at: Moment) -> InFlight {
+    pub(super) fn new(request: &AppendEntriesRequest<Types>, sent_at: Instant) -> InFlight {
         InFlight {
             previous: request.prev_log_id,
             last: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),

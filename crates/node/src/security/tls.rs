@@ -1,7 +1,7 @@
 //! Applies the cluster's TLS settings to this node's connections, and reports whether the node is ready for planned
 //! settings.
 
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use machine::{Body, ChangeId, Digest, NodeReady, Readiness, Security, Stage};
 use tracing::warn;
 
@@ -9,7 +9,7 @@ use crate::background::{Proposer, StateWatch};
 use crate::limits::SECURITY_REPORT_INTERVAL;
 
 pub async fn run(mut watch: StateWatch, proposer: Proposer) {
-    let mut last_report: Option<(ChangeId, Moment)> = None;
+    let mut last_report: Option<(ChangeId, Instant)> = None;
     let mut enforced = Security::default();
     // Apply the stored settings at startup, without waiting for the first entry to be applied.
     enforce(&watch.environment, &watch.catalog().cluster.security, &mut enforced);

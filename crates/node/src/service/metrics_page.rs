@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use environment::measure::{Counter, Page};
+use environment::metrics::{Counter, Page};
 use machine::{Index, MemberStatus, NodeId, Role};
 use parking_lot::RwLock;
 use store::log::Log;

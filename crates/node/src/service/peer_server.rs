@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use environment::channel::{Semaphore, mpsc};
-use environment::measure::LogThrottle;
+use environment::metrics::LogThrottle;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
 use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{Clock, Moment};
+use environment::{Clock, Instant};
 use machine::{NodeId, TimeMs};
 use parking_lot::Mutex;
 
@@ -33,9 +33,9 @@ struct Shared {
 
 struct Known {
     /// The last wall-clock reading of each other node, and when it was taken.
-    others: BTreeMap<NodeId, (u64, Moment)>,
+    others: BTreeMap<NodeId, (u64, Instant)>,
     /// The last log time that was returned, and when.
-    last: (u64, Moment),
+    last: (u64, Instant),
 }
 
 /// Bounds on the current time according to the voters' clocks, in milliseconds.
@@ -133,7 +133,7 @@ impl Clocks {
         self.bounds(&self.0.known.lock(), self.0.clock.now()).is_some()
     }
 
-    fn bounds(&self, known: &Known, now: Moment) -> Option<Bounds> {
+    fn bounds(&self, known: &Known, now: Instant) -> Option<Bounds> {
         let catalog = self.0.applied_state.catalog();
         let voters = &catalog.voters;
         let others = known.others.iter().filter(|(node, _)| voters.contains(node));
@@ -149,7 +149,7 @@ impl Clocks {
 }
 
 /// Advances `time` by 9 ms for every 10 ms elapsed since `since`. The remainder is carried over to the next call.
-fn advance_slowly(time: u64, since: Moment, now: Moment) -> (u64, Moment) {
+fn advance_slowly(time: u64, since: Instant, now: Instant) -> (u64, Instant) {
     let tens = milliseconds(now - since) / 10;
     (
         time.saturating_add(tens.saturating_mul(9)),
@@ -179,13 +179,13 @@ mod tests {
     }
 
     impl Clock for FakeClock {
-        fn now(&self) -> Moment {
-            Moment(Duration::from_millis(self.passed_ms.load(Ordering::Relaxed)))
+        fn now(&self) -> Instant {
+            Instant(Duration::from_millis(self.passed_ms.load(Ordering::Relaxed)))
         }
         fn wall_ms(&self) -> u64 {
             self.date_ms.load(Ordering::Relaxed)
         }
-        fn sleep_until(&self, _: Moment) -> BoxFuture<'static, ()> {
+        fn sleep_until(&self, _: Instant) -> BoxFuture<'static, ()> {
             unreachable!("these tests do not sleep")
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use environment::channel::Semaphore;
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use machine::{ClusterId, CopyId, CopyListing, CopySnapshot, Index, NodeId, ReadError};
 use parking_lot::Mutex;
 use store::format::SNAPSHOT;
@@ -37,14 +37,14 @@ struct CopySlot(Option<ActiveCopy>);
 struct ActiveCopy {
     copy: CopyId,
     last: Index,
-    started: Moment,
-    last_request: Moment,
+    started: Instant,
+    last_request: Instant,
 }
 
 impl CopySlot {
     /// Assigns the slot to a copy that ends at `last`. If another copy is active, returns how long that copy has been
     /// running.
-    fn take(&mut self, copy: CopyId, last: Index, now: Moment) -> Result<(), Duration> {
+    fn take(&mut self, copy: CopyId, last: Index, now: Instant) -> Result<(), Duration> {
         if let Some(taken) = self.0.as_ref().filter(|taken| now - taken.last_request < COPY_IDLE) {
             return Err(now - taken.started);
         }
@@ -59,7 +59,7 @@ impl CopySlot {
 
     /// Renews the copy's hold on the slot and returns its last index. Returns `None` if the copy no longer has the
     /// slot.
-    fn renew(&mut self, copy: CopyId, now: Moment) -> Option<Index> {
+    fn renew(&mut self, copy: CopyId, now: Instant) -> Option<Index> {
         let taken = self.0.as_mut().filter(|taken| taken.copy == copy)?;
         taken.last_request = now;
         Some(taken.last)
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn slot_is_exclusive_until_released_or_idle() {
-        let at = |seconds: u64| Moment(Duration::from_secs(seconds));
+        let at = |seconds: u64| Instant(Duration::from_secs(seconds));
         let idle = COPY_IDLE.as_secs();
         let (first, second) = (CopyId(1), CopyId(2));
         let mut slot = CopySlot::default();

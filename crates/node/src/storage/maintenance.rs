@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use environment::Environment;
 use environment::channel::{mpsc, oneshot};
-use environment::measure::Counter;
+use environment::metrics::Counter;
 use machine::{ClusterId, Index, NodeId, Scanned, Stop};
 use store::snapshot::Header;
 use tracing::{info, warn};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::kafka::{Config, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
@@ -34,7 +34,7 @@ pub(crate) struct Trims {
     retention: Retention,
     streams: StreamReader,
     applied_state: Arc<AppliedState>,
-    due: Moment,
+    due: Instant,
 }
 
 impl Trims {
@@ -43,7 +43,7 @@ impl Trims {
             retention,
             streams,
             applied_state,
-            due: Moment::default(),
+            due: Instant::default(),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use environment::measure::Page;
-use environment::{Clock, Moment};
+use environment::metrics::Page;
+use environment::{Clock, Instant};
 use futures::future::BoxFuture;
 use host::{NativeApplication, Registry};
 use machine::{Index, Request, Version};
@@ -137,7 +137,7 @@ struct Stepped {
 }
 
 impl Clock for Stepped {
-    fn now(&self) -> Moment {
+    fn now(&self) -> Instant {
         self.clock.now() + Duration::from_millis(self.ms.load(Ordering::Relaxed))
     }
 
@@ -145,8 +145,8 @@ impl Clock for Stepped {
         self.clock.wall_ms()
     }
 
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let steps = Duration::from_millis(self.ms.load(Ordering::Relaxed));
-        self.clock.sleep_until(Moment(deadline.0.saturating_sub(steps)))
+        self.clock.sleep_until(Instant(deadline.0.saturating_sub(steps)))
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::{Clock, Environment, Moment, real, timeout};
+use environment::{Clock, Environment, Instant, real, timeout};
 use futures::future::BoxFuture;
 use host::{NativeApplication, Registry};
 use machine::manifest::{CommandSpec, TableSpec};
@@ -63,7 +63,7 @@ pub struct SkewedClock {
 }
 
 impl Clock for SkewedClock {
-    fn now(&self) -> Moment {
+    fn now(&self) -> Instant {
         self.clock.now()
     }
 
@@ -71,7 +71,7 @@ impl Clock for SkewedClock {
         self.clock.wall_ms() + self.ms.load(Ordering::Relaxed)
     }
 
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         self.clock.sleep_until(deadline)
     }
 }

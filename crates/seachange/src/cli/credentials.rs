@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use credentials::{Files, Keeper, Plaintext, SecureNetwork};
+use credentials::{Files, Plaintext, SecureNetwork, TlsReloader};
 use environment::Environment;
 
 use super::exit::CliError;
@@ -52,7 +52,7 @@ impl Credentials {
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub fn load_tls(&self, environment: &Environment) -> Result<Option<Arc<Keeper>>, CliError> {
+    pub fn load_tls(&self, environment: &Environment) -> Result<Option<Arc<TlsReloader>>, CliError> {
         let files = files(&self.authorities, &self.certificate, &self.private_key);
         files.are_named().then(|| open(environment, files)).transpose()
     }
@@ -95,8 +95,8 @@ pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: 
     }
 }
 
-fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, CliError> {
-    Keeper::open(environment, files).map_err(|error| {
+fn open(environment: &Environment, files: Files) -> Result<Arc<TlsReloader>, CliError> {
+    TlsReloader::open(environment, files).map_err(|error| {
         CliError::usage(
             error.to_string(),
             "`seachange cert show FILE` shows the contents of a certificate file.",

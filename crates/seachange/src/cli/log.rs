@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use environment::measure::Counter;
+use environment::metrics::Counter;
 use environment::{Clock, Environment};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;

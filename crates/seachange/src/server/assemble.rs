@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use credentials::{Jwts, Keeper, Plaintext, SecureNetwork};
+use credentials::{Jwts, Plaintext, SecureNetwork, TlsReloader};
 use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, KafkaPort, ObserveOptions, ProgramCheck};
 use environment::{Environment, Security};
 use host::{NativeApplication, Registry, transform};
@@ -263,11 +263,12 @@ fn node_config(
 
 /// If TLS is configured, wraps the environment so that its connections use the node's certificate, and also returns the
 /// TLS reloader.
-fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<Keeper>>), Error> {
+fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<TlsReloader>>), Error> {
     if !config.tls.are_named() {
         return Ok((environment, None));
     }
-    let tls = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
+    let tls =
+        TlsReloader::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
     // The node's peers apply the same name check to its certificate.
     if let Some(own) = tls.own() {
         config
@@ -297,7 +298,11 @@ fn linked(registry: &Registry) -> Vec<(String, machine::Version)> {
 }
 
 /// Builds the authentication settings of the client port.
-fn auth_options(config: &Config, environment: &Environment, tls: &Option<Arc<Keeper>>) -> Result<AuthOptions, Error> {
+fn auth_options(
+    config: &Config,
+    environment: &Environment,
+    tls: &Option<Arc<TlsReloader>>,
+) -> Result<AuthOptions, Error> {
     let jwts = config.jwt.clone().map(|rules| Jwts::open(environment, rules));
     Ok(AuthOptions {
         jwts: jwts.transpose().map_err(Error::Jwt)?,

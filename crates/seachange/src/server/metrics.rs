@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use credentials::Keeper;
+use credentials::TlsReloader;
 use edge::{EntryTimes, ObserveOptions};
-use environment::measure::Page;
-use environment::{Environment, Moment};
+use environment::metrics::Page;
+use environment::{Environment, Instant};
 use node::{Node, Observed};
 
 use super::config::Config;
@@ -22,13 +22,18 @@ struct NodeMetricsSource {
     name: String,
     cluster: String,
     data: PathBuf,
-    tls: Option<Arc<Keeper>>,
-    started: Moment,
+    tls: Option<Arc<TlsReloader>>,
+    started: Instant,
 }
 
 /// Returns the observability options for this node's client-facing servers.
 #[must_use]
-pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: Option<Arc<Keeper>>) -> ObserveOptions {
+pub fn options(
+    config: &Config,
+    environment: &Environment,
+    node: &Node,
+    keeper: Option<Arc<TlsReloader>>,
+) -> ObserveOptions {
     let observed = node.observed();
     let watched = NodeMetricsSource {
         environment: environment.clone(),

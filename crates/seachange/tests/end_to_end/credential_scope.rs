@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use client::wire::Code;
 use client::{Http, HttpRequest, Options};
-use credentials::{Accepted, Authority, Certificate, Files, Keeper, Purpose, TLS_FIRST_BYTE};
+use credentials::{Accepted, Authority, Certificate, Files, Purpose, TLS_FIRST_BYTE, TlsReloader};
 use environment::channel::mpsc;
 use environment::{Environment, Stream, real};
 use machine::log::codec::Codec;
@@ -39,7 +39,7 @@ impl Outsider {
     async fn start(certificates: Option<&Certificates>) -> Outsider {
         let environment = real::environment();
         let files = certificates.map(|all| Files::in_directory(&all.path(""), "front"));
-        let keeper = files.map(|files| Keeper::open(&environment, files).unwrap());
+        let keeper = files.map(|files| TlsReloader::open(&environment, files).unwrap());
         let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
         let (address, (sender, requests)) = (listener.local_addr().to_string(), mpsc::channel(64));
         environment.spawn("outsider", async move {
@@ -53,7 +53,7 @@ impl Outsider {
 
     async fn respond(
         mut stream: Box<dyn Stream>,
-        keeper: Option<&Arc<Keeper>>,
+        keeper: Option<&Arc<TlsReloader>>,
         sender: &mpsc::Sender<Received>,
     ) -> io::Result<()> {
         let mut received = Received::default();

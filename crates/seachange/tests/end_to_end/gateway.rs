@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use client::wire::frames::{ErrorAnswer, FromClient, FromServer, Hello, HelloAnswer, MAGIC, RawFrame, Secret, decode};
 use client::wire::{Code, Problem};
-use credentials::{Files, Keeper, Purpose};
+use credentials::{Files, Purpose, TlsReloader};
 use edge::gateway::{ClusterLocation, ClusterLocator, GatewayOptions};
 use environment::channel::mpsc;
 use environment::{Environment, Stream, real, timeout};
@@ -199,7 +199,7 @@ impl MockNode {
     async fn start(certificates: Option<&Certificates>) -> MockNode {
         let environment = real::environment();
         let files = certificates.map(|all| Files::in_directory(&all.path(""), "node"));
-        let keeper = files.map(|files| Keeper::open(&environment, files).unwrap());
+        let keeper = files.map(|files| TlsReloader::open(&environment, files).unwrap());
         let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
         let (sender, forwarded) = mpsc::channel(64);
         let node = MockNode {
@@ -220,7 +220,7 @@ impl MockNode {
 
     async fn serve(
         mut stream: Box<dyn Stream>,
-        keeper: Option<&Arc<Keeper>>,
+        keeper: Option<&Arc<TlsReloader>>,
         address: &str,
         state: &Mutex<MockState>,
     ) -> io::Result<Option<(Head, Connection)>> {
@@ -725,7 +725,7 @@ async fn strict_gateway_rejects_plaintext() {
     }));
     node.respond_with("done");
     let options = GatewayOptions {
-        tls: Some(Keeper::open(&environment, Files::in_directory(&certificates.path(""), "front")).unwrap()),
+        tls: Some(TlsReloader::open(&environment, Files::in_directory(&certificates.path(""), "front")).unwrap()),
         is_strict: true,
         ..GatewayOptions::default()
     };

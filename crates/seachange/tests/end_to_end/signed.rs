@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use credentials::{Files, Keeper, Plaintext, SecureNetwork};
+use credentials::{Files, Plaintext, SecureNetwork, TlsReloader};
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 
@@ -84,7 +84,7 @@ impl Certificates {
         let environment = environment::real::environment();
         let mut files = name.map_or_else(Files::default, |name| Files::in_directory(self.0.path(), name));
         files.authorities = Some(self.path(authorities));
-        let keeper = Keeper::open(&environment, files).unwrap();
+        let keeper = TlsReloader::open(&environment, files).unwrap();
         SecureNetwork::around(environment, Some(keeper), Plaintext::Refused, None)
     }
 }

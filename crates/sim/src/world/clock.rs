@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use environment::{BoxFuture, Clock, Moment};
+use environment::{BoxFuture, Clock, Instant};
 
 use super::{Event, EventKey, Nanos, World};
 
@@ -54,8 +54,8 @@ fn scaled(value: Nanos, times: i64, over: i64) -> Nanos {
 }
 
 impl Clock for NodeClock {
-    fn now(&self) -> Moment {
-        Moment(Duration::from_nanos(self.local(self.world.now())))
+    fn now(&self) -> Instant {
+        Instant(Duration::from_nanos(self.local(self.world.now())))
     }
 
     fn wall_ms(&self) -> u64 {
@@ -63,7 +63,7 @@ impl Clock for NodeClock {
         (EPOCH_MS + passed).saturating_add_signed(self.wall_offset_ms.load(Ordering::Relaxed))
     }
 
-    fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let local = Nanos::try_from(deadline.0.as_nanos()).unwrap_or(Nanos::MAX);
         sleep_until(&self.world, self.global(local))
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use environment::{BoxFuture, Chance, Environment, System, Tasks, Usage, enter};
+use environment::{BoxFuture, Environment, RandomSource, System, Tasks, Usage, enter};
 use parking_lot::Mutex;
 
 use super::worker::{self, Worker};
@@ -54,7 +54,7 @@ impl Tasks for ProcessTasks {
 
 struct ProcessRng(Mutex<Rng>);
 
-impl Chance for ProcessRng {
+impl RandomSource for ProcessRng {
     fn next_u64(&self) -> u64 {
         self.0.lock().draw()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 
 use crate::links::Flow;
 use crate::nodes::Nodes;
@@ -14,7 +14,7 @@ use crate::plan::{Fault, NODES, Plan, Step, Target};
 pub struct Faults {
     pub nodes: Nodes,
     pub environment: Environment,
-    pub started: Moment,
+    pub started: Instant,
     /// The number of injected faults, by name.
     pub done: BTreeMap<String, u32>,
 }

@@ -1,5 +1,5 @@
-use environment::Moment;
-use environment::measure::{Counter, Histogram, Rarely};
+use environment::Instant;
+use environment::metrics::{Counter, Histogram, Rarely};
 
 use super::writer::WrittenFrame;
 use crate::limits::{LOG_SYNC_SLOW, SLOW_WARNING_INTERVAL};
@@ -36,9 +36,9 @@ impl LogMetrics {
         &self,
         placed: &[WrittenFrame],
         bytes: usize,
-        started: Moment,
-        written: Moment,
-        synced: Moment,
+        started: Instant,
+        written: Instant,
+        synced: Instant,
     ) {
         self.write.time(written - started);
         self.sync.time(synced - written);

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use environment::channel::Notify;
-use environment::measure::Counter;
+use environment::metrics::Counter;
 use environment::{Disk, Environment, File};
 use machine::{Event, EventView, Offset, TimeMs};
 use parking_lot::RwLock;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use environment::channel::Notify;
-use environment::measure::Counter;
+use environment::metrics::Counter;
 use environment::{Disk, File};
 use machine::{BatchPage, Event, EventPage, Offset, TimeMs};
 use parking_lot::RwLock;

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use client::wire::Code;
-use credentials::{Jwts, Keeper, TokenText};
+use credentials::{Jwts, TlsReloader, TokenText};
 use environment::Environment;
 use machine::{
     ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
@@ -39,7 +39,7 @@ const RELAYED_PREFIX: &str = "for:";
 #[derive(Debug, Clone, Default)]
 pub struct AuthOptions {
     /// The TLS configuration, or `None` if this port does not support TLS.
-    pub tls: Option<Arc<Keeper>>,
+    pub tls: Option<Arc<TlsReloader>>,
     /// Whether TLS and credentials are always required, regardless of the cluster's settings.
     pub is_strict: bool,
     /// The SHA-256 hash of the owner secret in the node's data directory.
@@ -80,7 +80,7 @@ impl Authenticator {
         }
     }
 
-    pub fn tls(&self) -> Option<&Arc<Keeper>> {
+    pub fn tls(&self) -> Option<&Arc<TlsReloader>> {
         self.options.tls.as_ref()
     }
 

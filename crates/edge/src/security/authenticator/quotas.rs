@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::wire::Code;
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use machine::{Catalog, Setting};
 use parking_lot::Mutex;
 
@@ -32,7 +32,7 @@ struct Account {
     connections: u64,
     bytes: u64,
     /// The time at which all requests admitted so far would have been admitted at exactly the configured rate.
-    next: Moment,
+    next: Instant,
 }
 
 /// The usage of all quotas on this node.
@@ -118,7 +118,7 @@ impl Quotas {
             let cost = Duration::from_secs_f64(requests as f64 / rate as f64);
             let begins = self.with(&quota_key(client), |account| {
                 let next = account.next.max(now);
-                let begins = Moment(next.0.saturating_sub(BURST));
+                let begins = Instant(next.0.saturating_sub(BURST));
                 if begins <= now + QUOTA_WAIT_MAX {
                     account.next = next + cost;
                 }

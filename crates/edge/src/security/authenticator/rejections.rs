@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Action, Requester, Right, TimeMs};
 use parking_lot::Mutex;
 
@@ -44,15 +44,15 @@ pub(crate) struct Occurrences {
 pub(crate) struct Rejections {
     attempts: Mutex<BTreeMap<Attempt, Occurrences>>,
     /// The time at which an anonymous client was last recorded, by host and right.
-    last_recorded: Mutex<BTreeMap<(IpAddr, Right), Moment>>,
+    last_recorded: Mutex<BTreeMap<(IpAddr, Right), Instant>>,
     /// For each principal, the start of its one-hour window and the number of its denied requests in that window.
-    logged: Mutex<BTreeMap<String, (Moment, u32)>>,
+    logged: Mutex<BTreeMap<String, (Instant, u32)>>,
 }
 
 impl Rejections {
     /// Counts a request that apply will deny, and returns whether the principal's hourly quota allows writing it to the
     /// replicated log.
-    pub fn may_be_logged(&self, principal: &str, now: Moment) -> bool {
+    pub fn may_be_logged(&self, principal: &str, now: Instant) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, (since, _)| now - *since < HOUR);
         if logged.len() >= DENIED_ATTEMPTS_MAX && !logged.contains_key(principal) {
@@ -65,7 +65,7 @@ impl Rejections {
 
     /// Returns whether an anonymous use of `right` from `host` should be recorded now. Limits recording to once per
     /// `RECORD_INTERVAL`.
-    pub fn is_due(&self, host: IpAddr, right: Right, now: Moment) -> bool {
+    pub fn is_due(&self, host: IpAddr, right: Right, now: Instant) -> bool {
         let mut last_recorded = self.last_recorded.lock();
         if last_recorded
             .get(&(host, right))
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn logged_denials_are_limited_per_hour() {
         let rejections = Rejections::default();
-        let logged = |name, at| (0..100).filter(|_| rejections.may_be_logged(name, Moment(at))).count() as u32;
+        let logged = |name, at| (0..100).filter(|_| rejections.may_be_logged(name, Instant(at))).count() as u32;
         let found = [
             ("ada", Duration::ZERO),
             ("ada", HOUR / 2),

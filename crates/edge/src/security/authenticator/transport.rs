@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::wire::Code;
-use credentials::{Certificate, Keeper, Proof};
-use environment::measure::Rarely;
+use credentials::{Certificate, Proof, TlsReloader};
+use environment::metrics::Rarely;
 use environment::{Environment, HostLimit, HostPermit};
 use machine::{Caller, Requester, TimeMs};
 use parking_lot::Mutex;
@@ -103,7 +103,7 @@ pub(crate) struct AuthenticatedClient {
 /// A listener's TLS policy, and its record of rejected clients.
 pub(crate) struct TransportSecurity {
     environment: Environment,
-    tls: Option<Arc<Keeper>>,
+    tls: Option<Arc<TlsReloader>>,
     /// See [`AuthOptions::is_strict`].
     pub is_strict: bool,
     rejection_log: Rarely,
@@ -137,7 +137,7 @@ impl TransportSecurity {
         Some(transport)
     }
 
-    pub fn tls(&self) -> Option<&Arc<Keeper>> {
+    pub fn tls(&self) -> Option<&Arc<TlsReloader>> {
         self.tls.as_ref()
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use client::wire::{Code, RowChangesParameters};
 use client::{Admin, RowChanges};
-use environment::Moment;
+use environment::Instant;
 use machine::{
     Body, Catalog, ChangeId, Commands, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration,
     MigrationTable, Shape, Streams, TableProgress, TimeMs,
@@ -46,9 +46,9 @@ struct Reader {
     /// final.
     fence: Option<Index>,
     /// Time at which the feed was requested.
-    requested_at: Moment,
+    requested_at: Instant,
     /// Earliest time of the next read.
-    due: Moment,
+    due: Instant,
     /// Position of the stream that was read last, for round-robin scheduling.
     turn: usize,
     /// Whether the log may record a problem that a successful read must clear.
@@ -106,7 +106,7 @@ impl Copier {
             let due = |position| {
                 readers
                     .get(&(id, position))
-                    .map_or(Moment::default(), |reader| reader.due)
+                    .map_or(Instant::default(), |reader| reader.due)
             };
             // A problem that an earlier leader recorded is cleared by the first successful read.
             let new_reader = || Reader {
@@ -318,7 +318,7 @@ fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
 impl Job<'_> {
     /// Returns the positions to read now: the tables, followed by the streams. If the source is fenced, returns every
     /// position that has not reached the fence, regardless of the rate limit.
-    fn next(&self, due: impl Fn(usize) -> Moment, now: Moment) -> Vec<usize> {
+    fn next(&self, due: impl Fn(usize) -> Instant, now: Instant) -> Vec<usize> {
         let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
         let has_streams = !self.migration.plan.streams.is_empty();
         if let Some(fence) = self.fence {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use client::wire::{Code, HandoverRequest, HandoverStepName, ServedBy};
 use client::{Admin, Error};
-use environment::Moment;
+use environment::Instant;
 use machine::log::codec::Codec;
 use machine::{
     Body, Catalog, ChangeId, ClientStatePage, Commands, Decision, Index, Stage, StepTakeover, Subject, SwitchFeed,
@@ -35,10 +35,10 @@ enum StepOutcome {
 /// This leader's in-memory state for one takeover.
 struct Attempt {
     id: ChangeId,
-    started: Moment,
-    stalled_since: Option<Moment>,
+    started: Instant,
+    stalled_since: Option<Instant>,
     /// Time of the last check that the source cluster is still fenced.
-    last_checked: Moment,
+    last_checked: Instant,
 }
 
 /// The leader's task that drives takeovers.

@@ -22,7 +22,7 @@ use openraft::{AsyncRuntime, OptionalSend};
 
 use crate::limits::CALL_TIMEOUT_FACTOR;
 use channels::{Mpsc, Mutex, Oneshot};
-use instant::Instant;
+use instant::RaftInstant;
 use watch::Watch;
 
 /// An openraft runtime that dispatches to the current environment.
@@ -99,7 +99,7 @@ impl rand::TryRng for EnvironmentRng {
     }
 }
 
-fn sleep_until(environment: &Environment, deadline: Instant) -> BoxFuture<'static, ()> {
+fn sleep_until(environment: &Environment, deadline: RaftInstant) -> BoxFuture<'static, ()> {
     let (clock, pace) = (environment.clock.clone(), environment.pace.clone());
     let mut sleep = clock.sleep_until(pace.when(deadline.0));
     Box::pin(async move {
@@ -118,7 +118,7 @@ impl AsyncRuntime for Runtime {
     type JoinError = TaskLost;
     type JoinHandle<T: OptionalSend + 'static> = TaskHandle<T>;
     type Sleep = BoxFuture<'static, ()>;
-    type Instant = Instant;
+    type Instant = RaftInstant;
     type TimeoutError = Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = WithTimeout<T>;
     type ThreadLocalRng = EnvironmentRng;
@@ -141,11 +141,11 @@ impl AsyncRuntime for Runtime {
     fn sleep(duration: Duration) -> Self::Sleep {
         with_current(|environment| {
             let now = environment.pace.at(environment.clock.now());
-            sleep_until(environment, Instant(now + duration))
+            sleep_until(environment, RaftInstant(now + duration))
         })
     }
 
-    fn sleep_until(deadline: Instant) -> Self::Sleep {
+    fn sleep_until(deadline: RaftInstant) -> Self::Sleep {
         with_current(|environment| sleep_until(environment, deadline))
     }
 
@@ -157,7 +157,7 @@ impl AsyncRuntime for Runtime {
         }
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Instant, future: F) -> WithTimeout<F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: RaftInstant, future: F) -> WithTimeout<F> {
         WithTimeout {
             future: Box::pin(future),
             limit: Self::sleep_until(deadline),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::measure::Gauge;
+use environment::metrics::Gauge;
 use machine::{Machine, StateError, TimeMs};
 use parking_lot::RwLock;
 use tracing::debug;

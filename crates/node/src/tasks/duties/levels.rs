@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Body, Level, next_level};
 use tracing::info;
 
@@ -12,7 +12,7 @@ use crate::limits::RAISE_LEVEL_AFTER;
 /// The next level, and the time at which raising to it became possible. Each level has its own waiting period, because
 /// the members may have started to support it later than the previous level.
 #[derive(Default)]
-pub(crate) struct Levels(Option<(Level, Moment)>);
+pub(crate) struct Levels(Option<(Level, Instant)>);
 
 impl Duty for Levels {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
@@ -90,7 +90,7 @@ mod tests {
             caught_up: &BTreeSet::new(),
             levels: &BTreeMap::from([(NodeId(2), Level(reported))]),
             node: NodeId(1),
-            now: Moment::default() + now,
+            now: Instant::default() + now,
             log_time: TimeMs(0),
         };
         levels.next(&view).map(|due| due.body)

@@ -11,7 +11,7 @@ mod levels;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use machine::{Body, Commands, Decision};
 use store::log::Log;
 use tracing::{debug, info, warn};
@@ -30,7 +30,7 @@ use crate::state::clocks::Clocks;
 use crate::streams::retention::Trims;
 
 /// Returns the duties in the order in which they run, for one term of leadership. `started` is when this node started.
-pub fn all(trims: Trims, scrub_interval: Duration, started: Moment) -> Vec<Box<dyn Duty>> {
+pub fn all(trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<dyn Duty>> {
     vec![
         Box::new(fence_duty::Fences),
         Box::new(deadline_duty::Deadlines),

@@ -3,25 +3,25 @@
 
 use std::time::Duration;
 
-use environment::Moment;
+use environment::Instant;
 use parking_lot::Mutex;
 
 /// The times of all acknowledgements, shared by the clients of a load generator.
 #[derive(Debug, Default)]
-pub struct Acknowledgements(Mutex<Vec<Moment>>);
+pub struct Acknowledgements(Mutex<Vec<Instant>>);
 
 /// A time interval that includes both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
     /// The start of the interval.
-    pub from: Moment,
+    pub from: Instant,
     /// The end of the interval.
-    pub to: Moment,
+    pub to: Instant,
 }
 
 impl Acknowledgements {
     /// Records one acknowledgement.
-    pub fn record(&self, now: Moment) {
+    pub fn record(&self, now: Instant) {
         self.0.lock().push(now);
     }
 
@@ -45,7 +45,7 @@ impl Acknowledgements {
     /// are ignored, so an empty window returns its full length.
     #[must_use]
     pub fn longest_gap(&self, window: Window) -> Duration {
-        let mut inside: Vec<Moment> = {
+        let mut inside: Vec<Instant> = {
             let moments = self.0.lock();
             moments
                 .iter()
@@ -69,8 +69,8 @@ impl Acknowledgements {
 mod tests {
     use super::*;
 
-    fn ms(ms: u64) -> Moment {
-        Moment(Duration::from_millis(ms))
+    fn ms(ms: u64) -> Instant {
+        Instant(Duration::from_millis(ms))
     }
 
     #[test]

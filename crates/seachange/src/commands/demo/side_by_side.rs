@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{MigrationRecord, MigrationRequest, Stage, TakeoverRequest};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 
 use super::load::{Counts, Load};
 use super::local_cluster::LocalCluster;
@@ -105,7 +105,7 @@ struct Scenario<'e> {
     environment: &'e Environment,
     load: Load<Sets>,
     /// The start time of the current phase, and the clients' error and retry counts at that time.
-    from: (Moment, Counts),
+    from: (Instant, Counts),
     phases: Vec<Phase>,
 }
 

@@ -9,7 +9,7 @@ use anyhow::Context;
 use client::Admin;
 use client::health::Scrape;
 use client::wire::{Member, Status};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use machine::Setting;
 use serde_json::json;
 
@@ -233,7 +233,7 @@ impl Roll {
         }
     }
 
-    fn deadline(&self) -> Moment {
+    fn deadline(&self) -> Instant {
         self.environment.clock.now() + Duration::from_secs(self.arguments.wait)
     }
 

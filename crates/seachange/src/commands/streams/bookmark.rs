@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{Code, CommitRequest};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 
 use crate::cli::connection::explain;
 
@@ -35,7 +35,7 @@ pub struct Bookmark {
 struct Uncommitted {
     next: u64,
     count: u64,
-    since: Moment,
+    since: Instant,
 }
 
 impl Bookmark {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{Blocker, ChangeRecord, RehearsalRecord, Stage, VerifiedRecord};
-use environment::{Environment, Moment, TimedOut, timeout};
+use environment::{Environment, Instant, TimedOut, timeout};
 
 use crate::cli::connection::{explain, reason};
 use crate::cli::exit::{CliError, Exit};
@@ -35,11 +35,11 @@ pub struct Watch {
 
 /// The last line printed for each blocker, and its time.
 #[derive(Debug, Default)]
-struct ShownBlockers(BTreeMap<(Option<u64>, String), (String, Moment)>);
+struct ShownBlockers(BTreeMap<(Option<u64>, String), (String, Instant)>);
 
 impl ShownBlockers {
     /// Returns whether to print a blocker: it is new, or its numbers have changed and [`PROGRESS_INTERVAL`] has passed.
-    fn admit(&mut self, node: Option<u64>, text: &str, now: Moment) -> bool {
+    fn admit(&mut self, node: Option<u64>, text: &str, now: Instant) -> bool {
         let key = (node, without_digits(text));
         let last = self.0.get(&key);
         let is_due = last.is_none_or(|(shown, at)| shown != text && now - *at >= PROGRESS_INTERVAL);
@@ -344,7 +344,7 @@ mod tests {
     #[test]
     fn progress_lines_are_rate_limited() {
         let mut shown = ShownBlockers::default();
-        let mut admit = |text, seconds| shown.admit(None, text, Moment(Duration::from_secs(seconds)));
+        let mut admit = |text, seconds| shown.admit(None, text, Instant(Duration::from_secs(seconds)));
         assert!(admit("0 of 400 commands", 0));
         assert!(!admit("60 of 400 commands", 4));
         assert!(admit("a different blocker", 4));

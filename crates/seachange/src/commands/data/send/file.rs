@@ -10,7 +10,7 @@ use bytes::Bytes;
 use client::wire::frames::Claim;
 use client::wire::{ApplicationInfo, Code};
 use client::{Claimed, Client};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
@@ -156,7 +156,7 @@ impl Run<'_> {
         reading: &mut Reading,
         interrupts: &mut Interrupts,
         environment: &Environment,
-        started: Moment,
+        started: Instant,
     ) {
         let progress = Progress::new(reading.bytes_total, self.arguments.cluster.json);
         let mut in_flight = FuturesUnordered::new();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::{BufMut, Bytes, BytesMut};
 use client::Client;
 use environment::channel::oneshot;
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
@@ -139,7 +139,7 @@ impl Sender {
     }
 
     /// Sends one batch. Returns its start time, and the numbers of acknowledged and failed commands.
-    fn send_batch(&mut self) -> impl Future<Output = (Moment, u64, u64)> + use<> {
+    fn send_batch(&mut self) -> impl Future<Output = (Instant, u64, u64)> + use<> {
         let payloads: Vec<Bytes> = (0..self.batch).map(|_| self.payload()).collect();
         let (client, clock) = (self.client.clone(), self.environment.clock.clone());
         async move {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use credentials::{Authority, Files, Keeper, Plaintext, SecureNetwork};
+use credentials::{Authority, Files, Plaintext, SecureNetwork, TlsReloader};
 use environment::Environment;
 
 use super::node;
@@ -37,7 +37,7 @@ pub fn certify(directory: &Path, nodes: usize, environment: Environment) -> anyh
         authorities: files.authorities,
         ..Files::default()
     };
-    let reloader = Keeper::open(&environment, trusts)?;
+    let reloader = TlsReloader::open(&environment, trusts)?;
     let environment = SecureNetwork::around(environment, Some(reloader), Plaintext::Refused, None);
     Ok((flags.into(), environment))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{ConversionRequest, MoveRecord, Row, Stage};
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use futures::{StreamExt, TryStreamExt};
 
 use super::acknowledgements::Window;
@@ -168,8 +168,8 @@ async fn verify_rows(
 /// One phase of a scenario, with the time and the clients' error and retry counts at its start and at its end.
 pub(super) struct Phase {
     pub what: &'static str,
-    pub from: (Moment, Counts),
-    pub to: (Moment, Counts),
+    pub from: (Instant, Counts),
+    pub to: (Instant, Counts),
 }
 
 impl Phase {
@@ -192,7 +192,7 @@ struct Scenario<'e> {
     environment: &'e Environment,
     load: Load<Sets>,
     /// The start time of the current phase, and the clients' error and retry counts at that time.
-    from: (Moment, Counts),
+    from: (Instant, Counts),
     phases: Vec<Phase>,
     moved: Vec<MovedReport>,
 }
@@ -268,7 +268,7 @@ impl Scenario<'_> {
 
     /// Waits until the change's version is active, and then for `SETTLE`. Records the duration and rate of the table
     /// move, and returns the number of moved rows, formatted for display.
-    async fn wait_for_move(&mut self, admin: &Admin, change: u64, since: Moment) -> anyhow::Result<String> {
+    async fn wait_for_move(&mut self, admin: &Admin, change: u64, since: Instant) -> anyhow::Result<String> {
         switched(admin, change, self.environment).await?;
         let took = self.environment.clock.now() - since;
         let rows = self.moves(admin).await?.iter().map(|one| one.looked).sum();

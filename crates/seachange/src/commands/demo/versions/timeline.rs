@@ -1,6 +1,6 @@
 //! Records when each phase of the demo began and ended, and computes its effect on the clients.
 
-use environment::Moment;
+use environment::Instant;
 
 use super::report::{
     BalanceSum, ConversionReport, KillReport, RehearsalReport, Report, RevertReport, SteadyReport, SwitchReport,
@@ -13,7 +13,7 @@ use crate::commands::demo::load::{Counts, End, Sent};
 /// A point in time, with the clients' cumulative error and retry counts at that time.
 #[derive(Debug, Clone, Copy)]
 struct Mark {
-    at: Moment,
+    at: Instant,
     counts: Counts,
 }
 
@@ -56,7 +56,7 @@ pub struct Rehearsed {
 
 impl Timeline {
     /// Creates a timeline that starts at `at`.
-    pub fn start(at: Moment, counts: Counts) -> Timeline {
+    pub fn start(at: Instant, counts: Counts) -> Timeline {
         let mark = Mark { at, counts };
         Timeline {
             start: mark,
@@ -80,67 +80,67 @@ impl Timeline {
     }
 
     /// Returns the start time.
-    pub fn started(&self) -> Moment {
+    pub fn started(&self) -> Instant {
         self.start.at
     }
 
     /// Marks the time just before the upgrade and its rehearsal are requested.
-    pub fn mark_rehearsal_requested(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_rehearsal_requested(&mut self, at: Instant, counts: Counts) {
         self.rehearsal_requested = Mark { at, counts };
     }
 
     /// Marks the time when every node has compiled the new version.
-    pub fn mark_rehearsal_start(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_rehearsal_start(&mut self, at: Instant, counts: Counts) {
         self.rehearsal_start = Mark { at, counts };
     }
 
     /// Marks the time when the rehearsal has passed.
-    pub fn mark_rehearsal_end(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_rehearsal_end(&mut self, at: Instant, counts: Counts) {
         self.rehearsal_end = Mark { at, counts };
     }
 
     /// Marks the time just before the switch.
-    pub fn mark_switch_requested(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_switch_requested(&mut self, at: Instant, counts: Counts) {
         self.switch_requested = Mark { at, counts };
     }
 
     /// Marks the end of the stabilization period that follows the switch.
-    pub fn mark_switch_end(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_switch_end(&mut self, at: Instant, counts: Counts) {
         self.switch_end = Mark { at, counts };
     }
 
     /// Marks the time just before the leader is killed.
-    pub fn mark_killed(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_killed(&mut self, at: Instant, counts: Counts) {
         self.killed = Mark { at, counts };
     }
 
     /// Marks the time when the killed node has restarted and caught up.
-    pub fn mark_kill_end(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_kill_end(&mut self, at: Instant, counts: Counts) {
         self.kill_end = Mark { at, counts };
     }
 
     /// Marks the time just before the upgrade is finalized.
-    pub fn mark_finalizing(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_finalizing(&mut self, at: Instant, counts: Counts) {
         self.finalizing = Mark { at, counts };
     }
 
     /// Marks the time when all rows have the new shape.
-    pub fn mark_converted(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_converted(&mut self, at: Instant, counts: Counts) {
         self.converted = Mark { at, counts };
     }
 
     /// Marks the time just before the upgrade to the broken version is requested.
-    pub fn mark_broken_requested(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_broken_requested(&mut self, at: Instant, counts: Counts) {
         self.broken_requested = Mark { at, counts };
     }
 
     /// Marks the end of the stabilization period that follows the revert.
-    pub fn mark_broken_end(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_broken_end(&mut self, at: Instant, counts: Counts) {
         self.broken_end = Mark { at, counts };
     }
 
     /// Marks the time just before the transfers stop.
-    pub fn mark_end(&mut self, at: Moment, counts: Counts) {
+    pub fn mark_end(&mut self, at: Instant, counts: Counts) {
         self.end = Mark { at, counts };
     }
 

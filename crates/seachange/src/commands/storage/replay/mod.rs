@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use client::wire::{EventRecord, Row};
 use environment::channel::oneshot;
-use environment::{Environment, Moment};
+use environment::{Environment, Instant};
 use host::Registry;
 use machine::{Catalog, Failure, Index, Outcome, Read, ReadValue, RequestView};
 use node::replay::{Archive, Checkpointed, Error, Proof, Replay, Source, Step, Witness};
@@ -410,7 +410,7 @@ impl Arguments {
 }
 
 /// Returns the seconds that have elapsed since the given time.
-fn seconds(environment: &Environment, started: Moment) -> f64 {
+fn seconds(environment: &Environment, started: Instant) -> f64 {
     (environment.clock.now() - started).as_secs_f64()
 }
 
