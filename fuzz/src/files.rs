@@ -61,7 +61,7 @@ pub fn backups(bytes: &[u8]) {
     };
     let mut state = State::open(std::sync::Arc::new(MemoryBackend::default()), Default::default());
     let _ = reader.rows(|table, key, row| {
-        if let Ok((row, _)) = machine::restore_row(table, &key, row, (ClusterId(1), false), &founder) {
+        if let Ok((row, _)) = machine::restore_row(table, &key, row, ClusterId(1), false, &founder) {
             state.put(table, &key, row);
         }
         Ok::<(), snapshot::Error>(())

@@ -55,8 +55,8 @@ impl Frames {
         let (mut refused, mut is_allowed) = (Responses::new(), Vec::with_capacity(commands.requests.len()));
         let (catalog, caller) = (self.cluster.catalog(), client.principal.caller.as_ref());
         for equal in commands.requests.chunk_by(Request::needs_same_permission) {
-            let names = (equal[0].application.as_str(), equal[0].command.as_str());
-            let permission = catalog.permission_to_send(caller, names, &equal[0].payload);
+            let (application, command) = (equal[0].application.as_str(), equal[0].command.as_str());
+            let permission = catalog.permission_to_send(caller, application, command, &equal[0].payload);
             let verdict = self.authenticator.require(client, &permission.action());
             if let Err(refusal) = &verdict {
                 tracing::debug!(

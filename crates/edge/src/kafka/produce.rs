@@ -125,7 +125,7 @@ impl Connection {
             let caller = self.client.principal.caller.as_ref();
             let permissions = records.iter().filter_map(|record| {
                 let payload = record.value.as_deref().unwrap_or_default();
-                Some(catalog.permission_to_send(caller, (application, record.command()?), payload))
+                Some(catalog.permission_to_send(caller, application, record.command()?, payload))
             });
             for permission in permissions.collect::<BTreeSet<_>>() {
                 self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;

@@ -166,7 +166,7 @@ impl Api {
     ) -> Result<(), ApiError> {
         let caller = principal.caller.as_ref();
         let decide = |catalog: Arc<Catalog>| {
-            let permission = catalog.permission_to_send(caller, (DOCUMENTS, command), payload);
+            let permission = catalog.permission_to_send(caller, DOCUMENTS, command, payload);
             (catalog, permission)
         };
         let (mut catalog, mut permission) = decide(self.cluster.catalog());

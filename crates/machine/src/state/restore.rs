@@ -34,7 +34,8 @@ pub fn restore_row(
     table: TableId,
     key: &[u8],
     row: Row,
-    (cluster, keeps_tokens): (ClusterId, bool),
+    cluster: ClusterId,
+    keeps_tokens: bool,
     founder: &RegisterNode,
 ) -> Result<(Row, Option<(NodeId, Level)>), StateError> {
     if table != SYSTEM_TABLE || key != CATALOG_KEY {

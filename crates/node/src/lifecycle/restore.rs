@@ -184,7 +184,7 @@ fn load(
             catalog.cluster.security = Security::default();
             row.document = catalog.to_bytes().into();
         }
-        let (row, founded) = restore_row(table, &key, row, (cluster, options.keep_tokens), founder)?;
+        let (row, founded) = restore_row(table, &key, row, cluster, options.keep_tokens, founder)?;
         founded_as = founded_as.or(founded);
         sums.add(table, &key, &row);
         bytes += key.len() + row.document.len();

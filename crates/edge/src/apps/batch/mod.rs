@@ -83,7 +83,7 @@ pub(crate) async fn submit(
         .chunk_by(|a, b| a.request.needs_same_permission(&b.request))
     {
         let first = &group[0].request;
-        let permission = catalog.permission_to_send(caller.as_deref(), (&application, &first.command), &first.payload);
+        let permission = catalog.permission_to_send(caller.as_deref(), &application, &first.command, &first.payload);
         let action = permission.action();
         let whole_command = Action::within(Right::Send, &application, &first.command);
         if !catalog.has(Feature::CollectionGrants) && catalog.allows(caller.as_deref(), &whole_command) {

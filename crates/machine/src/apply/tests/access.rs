@@ -309,7 +309,7 @@ fn cluster_copy_drops_tokens_by_default() {
             document: run.machine.catalog().to_bytes().into(),
         };
         let (table, key) = (crate::state::machine::SYSTEM_TABLE, crate::state::machine::CATALOG_KEY);
-        let (row, _) = crate::restore_row(table, key, row, (ClusterId(5), keeps), &founder).unwrap();
+        let (row, _) = crate::restore_row(table, key, row, ClusterId(5), keeps, &founder).unwrap();
         let access = Catalog::from_bytes(&row.document).unwrap().cluster.access;
         let administer = Action::to(Right::Administer);
         assert_eq!(access.tokens.len(), tokens);

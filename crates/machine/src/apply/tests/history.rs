@@ -49,7 +49,7 @@ impl Run {
         let mut run = self.fork();
         let row = run.rows.get(SYSTEM_TABLE, CATALOG_KEY).unwrap().unwrap();
         let cluster = run.machine.catalog().cluster.id.restored(random);
-        let (row, _) = restore_row(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &register(11, "a")).unwrap();
+        let (row, _) = restore_row(SYSTEM_TABLE, CATALOG_KEY, row, cluster, false, &register(11, "a")).unwrap();
         *run.machine.catalog_mut() = Catalog::from_bytes(&row.document).unwrap();
         run
     }

@@ -590,7 +590,7 @@ fn restored_cluster_must_query_its_successors() {
         document: blue.machine.catalog().to_bytes().into(),
     };
     let cluster = ClusterId(1234);
-    let (row, _) = crate::restore_row(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &founder).unwrap();
+    let (row, _) = crate::restore_row(SYSTEM_TABLE, CATALOG_KEY, row, cluster, false, &founder).unwrap();
     let catalog = Catalog::from_bytes(&row.document).unwrap();
     let Serving::Unresolved { pending, own, .. } = &catalog.cluster.service.serving else {
         panic!("the cluster should not be serving");

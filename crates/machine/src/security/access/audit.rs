@@ -116,8 +116,9 @@ impl Machine {
         if !self.catalog.has(Feature::CollectionGrants) {
             return Action::within(Right::Send, request.application, request.command).into();
         }
-        let (caller, names) = (request.caller.as_deref(), (request.application, request.command));
-        self.catalog.permission_to_send(caller, names, request.payload)
+        let caller = request.caller.as_deref();
+        self.catalog
+            .permission_to_send(caller, request.application, request.command, request.payload)
     }
 
     /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these

@@ -87,7 +87,8 @@ impl Catalog {
     pub fn permission_to_send<'a>(
         &self,
         caller: Option<&Caller>,
-        (application, command): (&'a str, &'a str),
+        application: &'a str,
+        command: &'a str,
         payload: &[u8],
     ) -> Permission<'a> {
         if !self.is_builtin_documents(application) {
@@ -261,7 +262,7 @@ mod tests {
             .insert(Holder::from("ada"), ["role".to_owned()].into());
         access.required = true;
         let caller = Caller::named("ada");
-        let permission = catalog.permission_to_send(Some(&caller), (DOCUMENTS, command), payload.as_bytes());
+        let permission = catalog.permission_to_send(Some(&caller), DOCUMENTS, command, payload.as_bytes());
         if catalog.allows(Some(&caller), &permission.action()) {
             return String::new();
         }
