@@ -60,7 +60,9 @@ async fn incomplete_request_times_out() {
     let head = b"POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\ncontent-length: 9\r\n\r\n{";
     let response = send_raw(&served, head).await;
     assert!(
-        response.starts_with("HTTP/1.1 400 ") && response.contains("did not arrive"),
+        response.starts_with("HTTP/1.1 400 ")
+            && response.contains(r#""code":"malformed""#)
+            && response.contains("arrive"),
         "{response}"
     );
     assert!(served.fake.state.lock().requests.is_empty());

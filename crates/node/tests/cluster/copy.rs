@@ -183,7 +183,7 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
     let copy = listing.copy;
     let second = cluster.begin_copy().await.err();
     assert!(
-        matches!(&second, Some(ReadError::CopyInProgress(reason)) if reason.contains("one copy at a time")),
+        matches!(&second, Some(ReadError::CopyInProgress(_))),
         "{second:?}"
     );
     let gone = cluster.copy_entries(copy, Index(0)).await.err();

@@ -108,7 +108,7 @@ async fn full_disk_rejects_writes_until_space_is_freed() {
         &world,
         &a,
         "the refusal",
-        |reply| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("free some disk space")),
+        |reply| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("reserved")),
     )
     .await;
     let before = a.cluster.status().applied;

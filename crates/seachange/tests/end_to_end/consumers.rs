@@ -82,7 +82,7 @@ async fn consumer_can_be_moved_and_interrupted() {
     );
     line.ok(&["consumer", "commit", STREAM, "audit", "--offset", "3"]);
     let back = line.fails(1, &["consumer", "commit", STREAM, "audit", "--offset", "1"]);
-    assert!(back.contains("request a reset"), "{back}");
+    assert!(back.contains("(consumer_goes_back)"), "{back}");
     let beyond = line.fails(1, &["consumer", "reset", STREAM, "audit", "--to", "9"]);
     assert!(beyond.contains("(offset_past_end)"), "{beyond}");
     let moved = line.fails(

@@ -73,7 +73,7 @@ async fn members_can_lead_drain_and_be_removed() {
     );
     assert!(refused.contains("changes 2 voters"), "{refused}");
     let twice = line.fails(1, &["members", "set", "a,a,b", "--allow-degraded"]);
-    assert!(twice.contains("a member is specified twice"), "{twice}");
+    assert!(twice.contains("(change_refused)") && twice.contains("twice"), "{twice}");
     let voter = line.fails(1, &["members", "promote", "b"]);
     assert!(voter.contains("b is already a voter"), "{voter}");
     assert!(

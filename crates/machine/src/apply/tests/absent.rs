@@ -92,8 +92,9 @@ fn change_requires_ready_majority() {
     assert_eq!(run.next_without(change, [NodeId(2), NodeId(3)]), None);
     let refused = run.without(change, [NodeId(2), NodeId(3)]);
     assert!(refused.is_err_and(|reason| reason.contains("no quorum")));
-    let of_nobody = run.without(change, []);
-    assert!(of_nobody.is_err_and(|reason| reason.contains("at least one voter")));
+    let nodes = BTreeSet::new();
+    let no_voters = run.control(Body::ProceedWithout(ProceedWithout { change, nodes }));
+    assert_rejected(&no_voters, "step_refused", "one voter");
     run.ready(2, change);
     assert_eq!(run.without(change, DOWN), Ok(()));
     run.members([1, 2, 3, 4]);

@@ -154,22 +154,20 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     let mut run = Run::finalized(4);
     let control = |run: &mut Run, paused, rate| {
         let application = "notes".into();
-        match run.control(Body::ControlConversion(ControlConversion {
+        run.control(Body::ControlConversion(ControlConversion {
             application,
             paused,
             rate,
-        })) {
-            Decision::Refused { reason, .. } => reason,
-            _ => "done".to_owned(),
-        }
+        }))
     };
     assert_eq!(run.conversion().rate, crate::limits::CONVERSION_RATE_DEFAULT);
     run.batch(1);
-    assert_eq!(control(&mut run, Some(true), Some(7)), "done");
+    assert!(!matches!(control(&mut run, Some(true), Some(7)), Decision::Refused { .. }));
     assert_eq!((run.batch(1), run.conversion().rate), (None, 7));
-    assert!(control(&mut run, None, Some(0)).contains("pause the conversion"));
-    assert!(control(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows per second"));
-    assert_eq!(control(&mut run, Some(false), None), "done");
+    for rate in [0, crate::limits::CONVERSION_RATE_MAX + 1] {
+        assert_rejected(&control(&mut run, None, Some(rate)), "no_conversion", "rate");
+    }
+    assert!(!matches!(control(&mut run, Some(false), None), Decision::Refused { .. }));
     assert!(run.batch(1).is_some());
     // Conversion is suspended while version 5 can be reverted. It then restarts, and finds the rows that version 5
     // wrote before the cursor.
@@ -182,7 +180,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     while run.batch(3).is_some() {}
     assert_eq!(run.shapes(), [2, 2, 2, 2]);
     assert_eq!(run.stored("k0"), "2/behind in shape 2");
-    assert!(control(&mut Run::new(), None, None).contains("has no row conversion"));
+    assert_rejected(&control(&mut Run::new(), None, None), "no_conversion", "notes");
 }
 
 #[test]

@@ -150,10 +150,8 @@ fn failed_row_blocks_import_until_skipped() {
     assert_eq!(run.table("notes").len(), 2);
     assert_eq!(run.step(change, Step::Finalize), "step_refused");
     let (application, reason) = ("notes".to_owned(), String::new());
-    match run.control(Body::RemoveApplication(RemoveApplication { application, reason })) {
-        Decision::Refused { reason, .. } => assert!(reason.contains("stop it first"), "{reason}"),
-        other => panic!("{other:?}"),
-    }
+    let removal = run.control(Body::RemoveApplication(RemoveApplication { application, reason }));
+    assert_rejected(&removal, "change_running", "migrate stop");
     assert_eq!(run.step(change, Step::Abort), "done");
     assert_eq!(run.arrived(change).0, Stage::Aborted);
 }
@@ -161,38 +159,30 @@ fn failed_row_blocks_import_until_skipped() {
 #[test]
 fn invalid_migration_plans_are_rejected() {
     let mut run = Run::with_notes(&[]);
-    let code = |run: &mut Run, change: &dyn Fn(&mut PlanMigration)| {
+    let decide = |run: &mut Run, change: &dyn Fn(&mut PlanMigration)| {
         let mut plan = plan(1, true);
         change(&mut plan);
-        match run.control(Body::PlanMigration(plan)) {
-            Decision::Refused { reason, .. } => reason,
-            other => format!("{other:?}"),
-        }
+        run.control(Body::PlanMigration(plan))
     };
     let own = run.machine.catalog().cluster.id;
     for (change, why) in [
         (
             &(move |plan: &mut PlanMigration| plan.cluster = own) as &dyn Fn(&mut PlanMigration),
-            "this cluster itself",
+            "itself",
         ),
-        (&|plan| plan.application = "ledger".into(), "install it first"),
-        (
-            &|plan| plan.tables[0].to = "pages".into(),
-            "has no table \"pages\" to receive",
-        ),
-        (&|plan| plan.tables.push(plan.tables[0].clone()), "same target table"),
-        (&|plan| plan.rate = 0, "at least 1 row"),
+        (&|plan| plan.application = "ledger".into(), "install"),
+        (&|plan| plan.tables[0].to = "pages".into(), "no table \"pages\""),
+        (&|plan| plan.tables.push(plan.tables[0].clone()), "same target"),
+        (&|plan| plan.rate = 0, "1 row"),
         (
             &|plan| plan.from = vec!["a:1".into(); MIGRATION_ADDRESSES_MAX + 1],
             "addresses",
         ),
     ] {
-        let message = code(&mut run, change);
-        assert!(message.contains(why), "{why}: {message}");
+        assert_rejected(&decide(&mut run, change), "migration_invalid", why);
     }
     run.migrating(plan(MIGRATION_ADDRESSES_MAX, true));
-    let twice = code(&mut run, &|_| ());
-    assert!(twice.contains("already copying rows to table \"notes\""), "{twice}");
+    assert_rejected(&decide(&mut run, &|_| ()), "migration_invalid", "already copying");
 }
 
 #[test]
@@ -202,7 +192,7 @@ fn rows_can_be_imported_through_a_command() {
     by_command.tables[0].to = "elsewhere".into();
     by_command.tables[0].command = "import".into();
     let unknown = run.control(Body::PlanMigration(by_command.clone()));
-    assert!(matches!(unknown, Decision::Refused { reason, .. } if reason.contains("does not accept command")));
+    assert_rejected(&unknown, "migration_invalid", "command \"import\"");
     by_command.tables[0].command = "put".into();
     let change = run.migrating(by_command);
     assert_eq!(

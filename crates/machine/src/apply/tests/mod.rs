@@ -47,6 +47,21 @@ use crate::log::codec::Codec;
 use crate::manifest::{CommandSpec, TableSpec};
 use crate::*;
 
+/// Returns the first condition that blocks `change`. Panics if the change is not blocked.
+fn first_blocker(run: &Run, change: ChangeId) -> BlockerKind {
+    let mut report = crate::change::report(run.machine.catalog(), change, run.machine.time());
+    report.blockers.remove(0).kind
+}
+
+/// Asserts that `decision` is a rejection with `code`. `fact` distinguishes the causes that share the code.
+#[track_caller]
+fn assert_rejected(decision: &Decision, code: &str, fact: &str) {
+    assert!(
+        matches!(decision, Decision::Refused { code: found, reason } if *found == code && reason.contains(fact)),
+        "expected {code} with {fact:?}: {decision:?}"
+    );
+}
+
 #[derive(Default, Clone)]
 struct Rows {
     rows: BTreeMap<(TableId, Vec<u8>), Row>,

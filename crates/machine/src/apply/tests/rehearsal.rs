@@ -358,10 +358,10 @@ fn new_tables_start_empty_and_are_not_compared() {
 #[test]
 fn switch_waits_for_enough_rehearsed_commands() {
     let (mut fixture, change) = RehearsalRun::set_up();
+    let blocker = first_blocker(&fixture.run, change);
     assert!(
-        fixture.waits_for(change).contains("0 of 3 commands"),
-        "{}",
-        fixture.waits_for(change)
+        matches!(&blocker, BlockerKind::Rehearsal { commands, .. } if *commands == Some((0, 3))),
+        "{blocker:?}"
     );
     let next = change::next_window(fixture.run.machine.catalog(), change, NodeId(1));
     let expected = OpenWindow {
@@ -372,12 +372,14 @@ fn switch_waits_for_enough_rehearsed_commands() {
     assert_eq!(next, Some(expected), "node 1 leads");
     assert_eq!(fixture.run.step(change, Step::Switch), "change_blocked");
     let first = fixture.open(change, Index(0)).unwrap();
-    assert!(
-        fixture
-            .open(change, Index(0))
-            .unwrap_err()
-            .contains("another rehearsal window")
-    );
+    let Output::Decision(again) = fixture.entry(Body::OpenWindow(OpenWindow {
+        change,
+        after: Index(0),
+        nodes: [NodeId(2)].into(),
+    })) else {
+        panic!("the entry produced no decision");
+    };
+    assert_rejected(&again, "no_rehearsal", "already open");
     assert_eq!(
         fixture.report(change, first, 2, found(2, 0, 9)),
         "no_rehearsal",
@@ -390,10 +392,11 @@ fn switch_waits_for_enough_rehearsed_commands() {
         "node 1 does not rehearse"
     );
     assert_eq!(fixture.report(change, first, 2, found(2, 0, 9)), "done");
+    let blocker = first_blocker(&fixture.run, change);
     assert!(
-        fixture.waits_for(change).contains("2 of 3 commands, on node 2"),
-        "{}",
-        fixture.waits_for(change)
+        matches!(&blocker, BlockerKind::Rehearsal { commands: Some((2, 3)), nodes, .. }
+            if nodes.len() == 1 && nodes[0].node == NodeId(2)),
+        "{blocker:?}"
     );
     // A repeated report counts only once.
     assert_eq!(fixture.report(change, first, 2, found(2, 0, 9)), "done");
@@ -418,11 +421,13 @@ fn differences_need_approval_and_nondeterminism_blocks() {
     let first = fixture.open(change, Index(0)).unwrap();
     fixture.open(change, first).unwrap();
     assert_eq!(fixture.report(change, first, 2, found(3, 1, 9)), "done");
-    let waits = fixture.waits_for(change);
+    let blocker = first_blocker(&fixture.run, change);
     assert!(
-        waits.contains("1 of 3 commands had a different") && waits.contains("change approve"),
-        "{waits}"
+        matches!(&blocker, BlockerKind::ApprovalOfDifferences { tally, .. }
+            if (tally.differed, tally.commands) == (1, 3)),
+        "{blocker:?}"
     );
+    assert!(blocker.to_string().contains("change approve"), "{blocker}");
     assert_eq!(fixture.run.step(change, Step::Approve), "done");
     assert_eq!(fixture.waits_for(change), "Some(Switch)");
 
@@ -452,10 +457,10 @@ fn differences_need_approval_and_nondeterminism_blocks() {
         "one of the two nodes has not reported"
     );
     fixture.report(change, first, 2, found(3, 0, 8));
+    let blocker = first_blocker(&fixture.run, change);
     assert!(
-        fixture.waits_for(change).contains("not deterministic"),
-        "{}",
-        fixture.waits_for(change)
+        matches!(&blocker, BlockerKind::Determinism { .. }),
+        "{blocker:?}"
     );
     assert_eq!(
         change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
@@ -660,6 +665,9 @@ fn endless_rehearsal_reports_requested_count() {
     let change = planned(&mut run, RehearsalPlan { commands, ..plan() });
     run.ready(1, change);
     run.ready(2, change);
-    let blockers = run.blocked_by(change);
-    assert!(blockers[0].contains("0 of 8 commands"), "{blockers:?}");
+    let blocker = first_blocker(&run, change);
+    assert!(
+        matches!(&blocker, BlockerKind::Rehearsal { commands, .. } if *commands == Some((0, 8))),
+        "{blocker:?}"
+    );
 }

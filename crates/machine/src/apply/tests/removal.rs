@@ -49,18 +49,13 @@ fn removed_application_retains_data_for_reinstall() {
     let read = run.machine.read(&read, &run.rows, &mut applications, &mut converter);
     let reason = read.unwrap_err();
     assert!(matches!(reason, ReadError::ApplicationRemoved { .. }), "{reason:?}");
-    let reason = reason.to_string();
-    assert!(
-        reason.contains("was removed by entry") && reason.contains("until it is purged"),
-        "{reason}"
-    );
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
     assert!(
-        catalog
-            .no_application("notes")
-            .to_string()
-            .contains("was removed by entry"),
+        matches!(
+            catalog.no_application("notes"),
+            Cause::UnknownApplication { removed: Some(_), .. }
+        ),
         "{catalog:?}"
     );
     run.switched(2, 2, &[1]);

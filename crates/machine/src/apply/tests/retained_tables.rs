@@ -157,26 +157,18 @@ fn retained_rows_require_a_converter() {
 #[test]
 fn purged_table_is_empty_when_redeclared() {
     let mut run = Run::at(Level(2));
-    let refused = |decision| match decision {
-        Decision::Refused { code, reason } => (code, reason),
-        other => panic!("taken: {other:?}"),
-    };
-    assert!(refused(run.purge_totals()).1.contains("does not exist"));
+    assert_rejected(&run.purge_totals(), "table_not_kept", "not exist");
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
-    assert!(
-        refused(run.purge_totals())
-            .1
-            .contains("version 1 of notes uses table totals")
-    );
+    assert_rejected(&run.purge_totals(), "table_not_kept", "version 1");
     let change = run.brought_in(2, &[]);
     // A revert would still need the table's rows.
-    assert_eq!(refused(run.purge_totals()).0, "change_running");
+    assert_rejected(&run.purge_totals(), "change_running", "");
     assert_eq!(run.step(change, Step::Finalize), "done");
     let digest = run.machine.digest().rows;
     assert!(matches!(run.purge_totals(), Decision::Done { .. }));
     assert_ne!(run.machine.digest().rows, digest);
-    assert!(refused(run.purge_totals()).1.contains("nothing to purge"));
+    assert_rejected(&run.purge_totals(), "table_not_kept", "nothing");
     run.finalize_tables(3, &[("totals", 1)]);
     assert_eq!(run.total(), None);
 }

@@ -67,11 +67,7 @@ fn switch_waits_for_assigned_verifiers() {
     assert!(is_refused(run.assign(change, &[2])), "no node is ready");
     run.ready(1, change);
     run.ready(2, change);
-    assert!(
-        run.waits(change)[0].contains("starts when every voter"),
-        "{:?}",
-        run.waits(change)
-    );
+    assert_eq!(first_blocker(&run, change), BlockerKind::RowsToBegin);
     assert_eq!(run.next(change, 1, 0), Some(vec![2]), "node 1 leads");
     assert!(is_refused(run.assign(change, &[])) && is_refused(run.assign(change, &[7])));
     assert_eq!(
@@ -118,7 +114,11 @@ fn failed_rows_require_approval() {
         "{rows:?}"
     );
     run.report_verified(change, 2, rows);
-    assert!(run.waits(change)[0].contains("and 3 failed"), "{:?}", run.waits(change));
+    let blocker = first_blocker(&run, change);
+    assert!(
+        matches!(&blocker, BlockerKind::ApprovalOfRows { tally, .. } if tally.failed == 3),
+        "{blocker:?}"
+    );
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert_eq!(run.step(change, Step::Approve), "done");
     assert_eq!(run.step(change, Step::Switch), "done");

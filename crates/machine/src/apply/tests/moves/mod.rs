@@ -386,20 +386,12 @@ fn lossy_or_conflicting_moves_are_rejected() {
             other => panic!("{other:?}"),
         }
     }
-    let mut many = |count: usize| match run.control(plan_of(&["notes"], vec![whole("a", "notes"); count], false)) {
-        Decision::Refused { reason, .. } => reason,
-        other => panic!("{other:?}"),
-    };
-    assert!(many(crate::limits::MOVES_MAX).contains("another move is declared"));
-    assert!(many(crate::limits::MOVES_MAX + 1).contains("65 moves exceed the limit of 64"));
-    match run.control(plan_of(&["notes"], vec![whole("older", "notes")], false)) {
-        Decision::Refused { reason, .. } => {
-            assert!(
-                reason.contains("version 1 does not have (its tables are notes"),
-                "{reason}"
-            )
-        }
-        other => panic!("{other:?}"),
+    let mut many = |count: usize| run.control(plan_of(&["notes"], vec![whole("a", "notes"); count], false));
+    assert_rejected(&many(crate::limits::MOVES_MAX), "manifest_invalid", "another move");
+    assert_rejected(&many(crate::limits::MOVES_MAX + 1), "manifest_invalid", "65 moves");
+    let unknown_source = run.control(plan_of(&["notes"], vec![whole("older", "notes")], false));
+    for fact in ["table older", "version 1", "are notes"] {
+        assert_rejected(&unknown_source, "rows_unmoved", fact);
     }
     // A move that an earlier version has already performed is not repeated.
     let mut earlier = whole("older", "notes");
