@@ -182,10 +182,7 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
     let listing = cluster.begin_copy().await.expect("no other copy is in progress");
     let copy = listing.copy;
     let second = cluster.begin_copy().await.err();
-    assert!(
-        matches!(&second, Some(ReadError::CopyInProgress(_))),
-        "{second:?}"
-    );
+    assert!(matches!(&second, Some(ReadError::CopyInProgress(_))), "{second:?}");
     let gone = cluster.copy_entries(copy, Index(0)).await.err();
     assert!(
         matches!(gone, Some(ReadError::EntriesPurged { requested: Index(1), first }) if first > Index(20)),

@@ -104,9 +104,9 @@ async fn change_reports_voter_that_blocks_it() {
     let failed = |catalog: &Catalog| {
         let report = change::report(catalog, change, machine::TimeMs(0));
         report.blockers.iter().any(|blocker| {
-                matches!(&blocker.kind, machine::BlockerKind::NodeFailure { node, version, .. }
+            matches!(&blocker.kind, machine::BlockerKind::NodeFailure { node, version, .. }
                     if node.name == "b" && *version == machine::Version(2))
-            })
+        })
     };
     world.until(&a, "the reason", |_, catalog| failed(catalog)).await;
     assert_eq!(world.add(&members, 1).await, "1", "version 1 remains active");

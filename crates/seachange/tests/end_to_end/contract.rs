@@ -87,7 +87,10 @@ async fn old_payload_version_is_upcast() {
         "{shown}"
     );
     let needed = line.fails(1, &["app", "remove", "transform"]);
-    assert!(needed.contains("(still_needed)") && needed.contains("ledger"), "{needed}");
+    assert!(
+        needed.contains("(still_needed)") && needed.contains("ledger"),
+        "{needed}"
+    );
 }
 
 /// Returns a ledger 2 package whose events include the fee, and therefore have version 2.

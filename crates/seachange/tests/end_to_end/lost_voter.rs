@@ -21,7 +21,10 @@ async fn returning_voter_runs_missed_installation() {
         .find_map(|line| line.trim().split("  planned").next()?.parse::<u64>().ok());
     let change = change.expect("the line starts with the change id").to_string();
     let error = line.fails(1, &["change", "proceed-without", &change, "c"]);
-    assert!(error.contains("(step_refused)") && error.contains("not waiting"), "{error}");
+    assert!(
+        error.contains("(step_refused)") && error.contains("not waiting"),
+        "{error}"
+    );
     let error = line.fails(1, &["change", "proceed-without", &change, "stranger"]);
     assert!(error.contains("member \"stranger\" does not exist"), "{error}");
     cluster.restart(2).await.unwrap();

@@ -50,7 +50,10 @@ async fn migration_copies_then_follows_across_leader_change() {
     let follows = target.ok(&[&start[..], &["--follow"]].concat());
     assert!(follows.contains("following changes"), "{follows}");
     let twice = target.fails(1, &start);
-    assert!(twice.contains("(migration_invalid)") && twice.contains("already copying"), "{twice}");
+    assert!(
+        twice.contains("(migration_invalid)") && twice.contains("already copying"),
+        "{twice}"
+    );
     let id = migrations(&target).last().unwrap()["id"].to_string();
     let compare = ["migrate", "compare", &id];
     source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
@@ -134,14 +137,20 @@ async fn transform_failure_blocks_later_rows() {
         "resources",
     ];
     let itself = target.fails(1, &itself);
-    assert!(itself.contains("(migration_invalid)") && itself.contains("itself"), "{itself}");
+    assert!(
+        itself.contains("(migration_invalid)") && itself.contains("itself"),
+        "{itself}"
+    );
     let unknown = target.fails(1, &start(&["--table", "accounts"]));
     assert!(
         unknown.contains("has no table \"accounts\" in the other cluster; its tables are resources"),
         "{unknown}"
     );
     let missing = target.fails(1, &start(&["--table", "resources=accounts"]));
-    assert!(missing.contains("(migration_invalid)") && missing.contains("no table \"accounts\""), "{missing}");
+    assert!(
+        missing.contains("(migration_invalid)") && missing.contains("no table \"accounts\""),
+        "{missing}"
+    );
     let absent = target.fails(1, &["migrate", "start", "--from", &from, "--app", "ledger"]);
     assert!(absent.contains("in the other cluster"), "{absent}");
     blue.stop().await;

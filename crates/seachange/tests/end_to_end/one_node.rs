@@ -103,7 +103,10 @@ async fn removed_application_keeps_data_until_purged() {
     with_two_accounts(&line);
     let package = app("ledger-1").display().to_string();
     let early = line.fails(1, &["app", "purge", "ledger", "--permanent"]);
-    assert!(early.contains("(not_removed)") && early.contains("in service"), "{early}");
+    assert!(
+        early.contains("(not_removed)") && early.contains("in service"),
+        "{early}"
+    );
     line.ok(&["app", "remove", "ledger", "--reason", "moved away"]);
     let refused = line.fails(1, &["get", "ledger", "accounts", "ada"]);
     assert!(refused.contains("unknown_application"), "{refused}");
@@ -151,7 +154,10 @@ async fn dropped_table_is_listed_until_purged() {
     assert!(shown.contains(purge), "{shown}");
     line.fails(2, &["app", "purge", "flights", "--table", "routes"]);
     let used = line.fails(1, &["app", "purge", "flights", "--table", "airports", "--permanent"]);
-    assert!(used.contains("(table_not_kept)") && used.contains("uses table"), "{used}");
+    assert!(
+        used.contains("(table_not_kept)") && used.contains("uses table"),
+        "{used}"
+    );
     let arguments: Vec<&str> = purge.split(' ').skip(1).collect();
     let gone = line.ok(&arguments);
     assert!(gone.contains("table routes of flights was purged"), "{gone}");

@@ -168,14 +168,20 @@ async fn any_application_can_store_blobs() {
     assert_eq!(chunks(), BLOB_BYTES_MAX / edge::limits::CHUNK_BYTES);
 
     let unnamed = line.fails(1, &["get", "resources", "files", "db", "--blob", "id"]);
-    assert!(unnamed.contains("(row_not_found)") && unnamed.contains("field \"id\""), "{unnamed}");
+    assert!(
+        unnamed.contains("(row_not_found)") && unnamed.contains("field \"id\""),
+        "{unnamed}"
+    );
     let more = attach(&[whole, vec![0]].concat());
     let large = line.fails(1, &["send", "resources", "attach", r#"{"id":"db"}"#, "--blob", &more]);
     assert!(large.contains("16777216 bytes"), "{large}");
     line.install("counter-wat");
     let small = attach(b"small");
     let without = line.fails(1, &["send", "counter", "count", "--blob", &small]);
-    assert!(without.contains("(unknown_command)") && without.contains("\"pieces\""), "{without}");
+    assert!(
+        without.contains("(unknown_command)") && without.contains("\"pieces\""),
+        "{without}"
+    );
     line.ok(&["send", "resources", "remove", r#"{"id":"db"}"#]);
     assert_eq!(chunks(), 0);
 }
@@ -314,7 +320,10 @@ async fn feed_starts_with_rows_and_resumes_elsewhere() {
     let gone = line.fails(1, &["watch", "ledger", "accounts", "--from", "1", "--once"]);
     assert!(gone.contains("changes_gone") && gone.contains("start again"), "{gone}");
     let ahead = line.fails(1, &["watch", "ledger", "accounts", "--from", "100000", "--once"]);
-    assert!(ahead.contains("(malformed)") && ahead.contains("entry 100000"), "{ahead}");
+    assert!(
+        ahead.contains("(malformed)") && ahead.contains("entry 100000"),
+        "{ahead}"
+    );
     line.ok(&["watch", "ledger", "accounts", "--disable-feed"]);
     let unknown = line.fails(1, &["watch", "ledger", "books", "--once"]);
     assert!(unknown.contains("unknown_table"), "{unknown}");

@@ -162,12 +162,18 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     };
     assert_eq!(run.conversion().rate, crate::limits::CONVERSION_RATE_DEFAULT);
     run.batch(1);
-    assert!(!matches!(control(&mut run, Some(true), Some(7)), Decision::Refused { .. }));
+    assert!(!matches!(
+        control(&mut run, Some(true), Some(7)),
+        Decision::Refused { .. }
+    ));
     assert_eq!((run.batch(1), run.conversion().rate), (None, 7));
     for rate in [0, crate::limits::CONVERSION_RATE_MAX + 1] {
         assert_rejected(&control(&mut run, None, Some(rate)), "no_conversion", "rate");
     }
-    assert!(!matches!(control(&mut run, Some(false), None), Decision::Refused { .. }));
+    assert!(!matches!(
+        control(&mut run, Some(false), None),
+        Decision::Refused { .. }
+    ));
     assert!(run.batch(1).is_some());
     // Conversion is suspended while version 5 can be reverted. It then restarts, and finds the rows that version 5
     // wrote before the cursor.

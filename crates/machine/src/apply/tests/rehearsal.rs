@@ -458,10 +458,7 @@ fn differences_need_approval_and_nondeterminism_blocks() {
     );
     fixture.report(change, first, 2, found(3, 0, 8));
     let blocker = first_blocker(&fixture.run, change);
-    assert!(
-        matches!(&blocker, BlockerKind::Determinism { .. }),
-        "{blocker:?}"
-    );
+    assert!(matches!(&blocker, BlockerKind::Determinism { .. }), "{blocker:?}");
     assert_eq!(
         change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
         None
