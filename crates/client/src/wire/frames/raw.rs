@@ -63,14 +63,16 @@ pub fn encode(
     body: impl FnOnce(&mut Vec<u8>),
 ) -> Result<(), FrameError> {
     let start = out.len();
-    out.extend_from_slice(&[0; LENGTH_BYTES]);
-    out.push(kind);
-    out.extend_from_slice(&correlation.to_le_bytes());
+    // The header is written at once. Its first four bytes are the length, which is known only after the body.
+    let id = correlation.to_le_bytes();
+    out.extend_from_slice(&[0, 0, 0, 0, kind, id[0], id[1], id[2], id[3], id[4], id[5], id[6], id[7]]);
     body(out);
     let bytes = out.len() - start - LENGTH_BYTES;
     match u32::try_from(bytes) {
         Ok(length) if bytes <= limits::FRAME_BYTES_MAX => {
-            out[start..start + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
+            if let [first, second, third, fourth, ..] = &mut out[start..] {
+                [*first, *second, *third, *fourth] = length.to_le_bytes();
+            }
             Ok(())
         }
         _ => {
