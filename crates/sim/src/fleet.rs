@@ -50,7 +50,7 @@ pub struct Observed {
     pub ended: Option<Exit>,
     /// The last warning that the process has logged.
     pub warning: Option<String>,
-    /// The codes of the errors that the process has logged since it last started serving.
+    /// The codes of the errors that the process has logged since it last started serving, and of any failed entry.
     pub error_codes: BTreeSet<String>,
 }
 
@@ -459,7 +459,8 @@ async fn process(
         observed.cluster = Some(assembled.node().cluster());
         observed.log = Some(assembled.node().log());
         observed.starts += 1;
-        observed.error_codes.clear();
+        // An entry can fail while the node is still starting. That failure always ends the process.
+        observed.error_codes.retain(|code| code == node::log_code::ENTRY_FAILED);
     };
     let over = Dependencies {
         state: Arc::new(state),

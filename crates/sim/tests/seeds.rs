@@ -3,8 +3,8 @@
 use sim::explore::{run_all, run_isolated};
 use sim::plan::plan;
 
-/// Seeds with short runs: episodes, mixed faults on two to five nodes, and takeovers.
-const SEEDS: [u64; 11] = [1, 2, 5, 12, 15, 152, 246, 395, 2078, 2264, 2404];
+/// Seeds with short runs: episodes, mixed faults on two to five nodes, an entry that fails at startup, and takeovers.
+const SEEDS: [u64; 12] = [1, 2, 5, 12, 15, 152, 246, 395, 1072, 2078, 2264, 2404];
 
 #[test]
 fn fixed_seeds_pass() {
