@@ -29,6 +29,10 @@ pub struct Dependencies {
     pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Dependencies`")]
+pub use Dependencies as Over;
+
 /// A running node.
 pub struct Running {
     config: Config,
@@ -46,11 +50,22 @@ impl Running {
     /// # Errors
     /// See [`Error`].
     pub async fn start(config: Config, environment: Environment, binary: impl Into<Binary>) -> Result<Running, Error> {
-        let over = Dependencies {
+        let dependencies = Dependencies {
             state: real_state(&config),
             began: Arc::new(|_| ()),
         };
-        Running::start_with(config, environment, binary, over).await
+        Running::start_with(config, environment, binary, dependencies).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `start_with`")]
+    pub async fn start_over(
+        config: Config,
+        environment: Environment,
+        binary: impl Into<Binary>,
+        dependencies: Dependencies,
+    ) -> Result<Running, Error> {
+        Running::start_with(config, environment, binary, dependencies).await
     }
 
     /// Like [`Running::start`], but with a custom state store.
@@ -61,11 +76,11 @@ impl Running {
         mut config: Config,
         environment: Environment,
         binary: impl Into<Binary>,
-        over: Dependencies,
+        dependencies: Dependencies,
     ) -> Result<Running, Error> {
         let binary = binary.into();
-        let instance = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
-        (over.began)(&instance);
+        let instance = assemble(&config, environment.clone(), binary.clone(), dependencies.state.clone()).await?;
+        (dependencies.began)(&instance);
         let addresses = (instance.http_address(), instance.peer_address());
         // If a free port was selected, the node must use the same port after a restart.
         config.http = at_port(config.http, addresses.0);
@@ -78,7 +93,7 @@ impl Running {
             config,
             environment,
             binary,
-            dependencies: over,
+            dependencies,
             addresses,
             node: Some(instance),
             removed: false,
