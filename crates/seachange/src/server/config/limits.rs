@@ -57,6 +57,13 @@ fn limit_in_hours(setting: &Resolved<u64>) -> Result<Option<Duration>, Error> {
 }
 
 impl Limits {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `maintenance`")]
+    #[must_use]
+    pub fn upkeep(&self) -> MaintenanceOptions {
+        self.maintenance()
+    }
+
     /// Returns the options for the node's background maintenance.
     #[must_use]
     pub fn maintenance(&self) -> MaintenanceOptions {
