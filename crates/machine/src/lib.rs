@@ -43,7 +43,8 @@ pub use apps::contract::{CommandSchema, Contract, TRANSFORM, TransformError, Upc
 pub use apps::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch};
 pub use apps::gc::{DropModule, RetireVersion};
 pub use apps::rehearsal::{
-    Aspect, DeclaredDifference, Expected, Findings, OpenWindow, Rehearsal, RehearsalPlan, Sample, Window, WindowReport,
+    Aspect, DeclaredDifference, Expected, Findings, OpenWindow, ParseExpectedError, Rehearsal, RehearsalPlan, Sample,
+    Window, WindowReport,
 };
 pub use apps::usage::Usage;
 pub use apps::verification::{AssignVerification, Verification, VerificationReport, VerifiedRows, verify_rows};
@@ -79,9 +80,9 @@ pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
     ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
     CopyListing, CopySnapshot, Decision, Disks, Event, EventPage, EventView, Fetched, Forwarding, LossyDocument,
-    MemberStatus, Misuse, Overview, Pair, Pending, Read, ReadError, ReadResponse, ReadValue, Reads, Rehearser, Role,
-    Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus,
-    Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
+    MemberStatus, Misuse, NotReady, Overview, Pair, Pending, Read, ReadError, ReadResponse, ReadValue, Reads,
+    Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status,
+    StreamStatus, Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
 };
 pub use ports::{Schedule, TimerBacklog};
 pub use security::access::{

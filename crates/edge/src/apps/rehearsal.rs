@@ -6,8 +6,8 @@ use machine::{Catalog, ChangeId, Expected, RehearsalPlan};
 use crate::codes::ApiError;
 
 pub(crate) fn read(requested: RehearsalRequest) -> Result<RehearsalPlan, ApiError> {
-    let invalid = |reason: String| ApiError::new(Code::ChangeRefused, format!("{reason}; the request had no effect"));
-    let expected: Result<Vec<Expected>, String> = requested.expected.iter().map(|text| text.parse()).collect();
+    let invalid = |reason| ApiError::new(Code::ChangeRefused, format!("{reason}; the request had no effect"));
+    let expected: Result<Vec<Expected>, _> = requested.expected.iter().map(|text| text.parse()).collect();
     Ok(RehearsalPlan {
         commands: requested.commands.unwrap_or(0),
         for_ms: requested.for_ms.unwrap_or(0),

@@ -186,7 +186,7 @@ pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, NoQuorum>) -> 
         let reason = format!("the node is {lag} entries behind the commit index, and is catching up");
         return Some((HealthCode::MemberLagging, reason));
     }
-    other(&api.cluster.readiness().await.err()?)
+    other(&api.cluster.readiness().await.err()?.to_string())
 }
 
 /// Returns the leader's commit index, if the leader has a quorum and this node can reach it. A partitioned node keeps

@@ -37,7 +37,7 @@ pub struct State {
     pub committed: Index,
     pub parked: Option<String>,
     /// The result of [`Overview::readiness`].
-    pub readiness: Result<(), String>,
+    pub readiness: Result<(), machine::NotReady>,
     /// See [`Status::log_ahead_ms`].
     pub log_ahead_ms: u64,
     /// Whether the node is partitioned, so that read confirmations block.
@@ -695,7 +695,7 @@ impl Overview for Fake {
         }
     }
 
-    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+    fn readiness(&self) -> Pending<'_, Result<(), machine::NotReady>> {
         Box::pin(async { self.state.lock().readiness.clone() })
     }
 

@@ -194,7 +194,7 @@ async fn readyz_reports_reason_when_not_ready() {
     served.fake.change_with(|state| state.beyond = 0);
     served
         .fake
-        .change_with(|state| state.readiness = Err("it does not vote yet".into()));
+        .change_with(|state| state.readiness = Err(machine::NotReady::NotVoter("it does not vote yet".into())));
     check("it does not vote yet").await;
     served
         .fake

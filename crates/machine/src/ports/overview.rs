@@ -79,6 +79,32 @@ pub struct TimerBacklog {
     pub lag_ms: u64,
 }
 
+/// The reason why a node's own state keeps it from serving requests. It displays as a message for an operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotReady {
+    #[error(
+        "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not \
+         vote until it has entry {until} again"
+    )]
+    LostEntries { until: Index },
+    #[error("the node is starting: it has not yet replayed its log and checked which cluster is serving")]
+    Starting,
+    #[error("the node is about to restart and rebuild its state")]
+    Rebuilding,
+    /// The node's data differs from that of other members.
+    #[error("{0}")]
+    Diverged(String),
+    /// The node is due to become a voter.
+    #[error("{0}")]
+    NotVoter(String),
+    /// The node cannot run an application version that commands may call.
+    #[error("{0}")]
+    CodeMissing(String),
+    /// It is not settled which cluster serves the clients.
+    #[error("{0}")]
+    NotServing(String),
+}
+
 /// The status of the cluster, as this node sees it.
 pub trait Overview: Send + Sync {
     /// Returns the current status of this node and its cluster.
@@ -88,8 +114,8 @@ pub trait Overview: Send + Sync {
         TimerBacklog::default()
     }
     /// Checks that this node's own state allows it to serve requests, and that the node is a voter unless it is meant
-    /// to remain a learner. The error is a message for an operator. Does not check that a leader is reachable.
-    fn readiness(&self) -> Pending<'_, Result<(), String>>;
+    /// to remain a learner. Does not check that a leader is reachable.
+    fn readiness(&self) -> Pending<'_, Result<(), NotReady>>;
     /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
     /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.

@@ -677,7 +677,7 @@ impl Overview for Handle {
         })
     }
 
-    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+    fn readiness(&self) -> Pending<'_, Result<(), machine::NotReady>> {
         Box::pin(async { readiness::obstacle(self).await.map_or(Ok(()), Err) })
     }
 

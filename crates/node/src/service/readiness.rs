@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use environment::timeout;
 use host::Registry;
-use machine::{ApplicationVersion, Catalog, Code, NodeId};
+use machine::{ApplicationVersion, Catalog, Code, NodeId, NotReady};
 
 use super::handle::Handle;
 use super::problems;
@@ -14,16 +14,13 @@ use crate::state::applied_state::AppliedSummary;
 const STARTUP_WAIT: Duration = Duration::from_millis(400);
 
 /// Returns the reason that the node is not ready to serve, or `None` if it is ready.
-pub async fn obstacle(handle: &Handle) -> Option<String> {
+pub async fn obstacle(handle: &Handle) -> Option<NotReady> {
     let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.lifecycle());
     let metadata = lifecycle.metadata();
     // Check this before waiting for startup, because startup needs a leader, and the election may need this node's
     // vote.
     if let (Some(from), None) = (metadata.votes_from, &metadata.repair) {
-        return Some(format!(
-            "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not vote \
-             until it has entry {from} again"
-        ));
+        return Some(NotReady::LostEntries { until: from });
     }
     let startup = timeout(
         handle.leader.environment(),
@@ -31,20 +28,18 @@ pub async fn obstacle(handle: &Handle) -> Option<String> {
         applied_state.started.reach(machine::Index(1)),
     );
     if startup.await.is_err() {
-        return Some(
-            "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
-        );
+        return Some(NotReady::Starting);
     }
     let (summary, metadata) = (applied_state.summary(), lifecycle.metadata());
     let (catalog, node) = (&summary.catalog, handle.node);
     metadata
         .repair
-        .map(|_| "the node is about to restart and rebuild its state".to_owned())
-        .or_else(|| diverged(&summary, node))
-        .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()))
-        .or_else(|| missing_code(catalog, &handle.registry))
-        .or_else(|| problems::unresolved_ownership(catalog))
-        .or_else(|| applied_state.service_fault(catalog))
+        .map(|_| NotReady::Rebuilding)
+        .or_else(|| diverged(&summary, node).map(NotReady::Diverged))
+        .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()).map(NotReady::NotVoter))
+        .or_else(|| missing_code(catalog, &handle.registry).map(NotReady::CodeMissing))
+        .or_else(|| problems::unresolved_ownership(catalog).map(NotReady::NotServing))
+        .or_else(|| applied_state.service_fault(catalog).map(NotReady::NotServing))
 }
 
 fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {

@@ -14,7 +14,7 @@ async fn await_readiness(world: &World, member: &Member, expected: Result<(), &s
         loop {
             match (last.insert(member.cluster.readiness().await), expected) {
                 (Ok(()), Ok(())) => return,
-                (Err(reason), Err(text)) if reason.contains(text) => return,
+                (Err(reason), Err(text)) if reason.to_string().contains(text) => return,
                 _ => world.environment.sleep(Duration::from_millis(10)).await,
             }
         }

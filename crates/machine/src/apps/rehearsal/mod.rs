@@ -147,17 +147,19 @@ impl Expected {
     }
 }
 
-impl FromStr for Expected {
-    type Err = String;
+/// The error for text that does not describe an [`Expected`] difference.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "invalid expected difference {0:?}: use reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND \
+     or expiry:TABLE. Append a JSON pointer, as in rows:accounts/balance, if only that part may differ"
+)]
+pub struct ParseExpectedError(String);
 
-    fn from_str(text: &str) -> Result<Expected, String> {
-        let unfit = || {
-            format!(
-                "invalid expected difference {text:?}: use reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, \
-                 timers:COMMAND or expiry:TABLE. Append a JSON pointer, as in rows:accounts/balance, if only that \
-                 part may differ"
-            )
-        };
+impl FromStr for Expected {
+    type Err = ParseExpectedError;
+
+    fn from_str(text: &str) -> Result<Expected, ParseExpectedError> {
+        let unfit = || ParseExpectedError(text.to_owned());
         let (word, rest) = text.split_once(':').ok_or_else(unfit)?;
         let known = Aspect::ALL.iter().find(|(_, known)| *known == word);
         let (aspect, _) = known.ok_or_else(unfit)?;

@@ -31,7 +31,7 @@ impl RehearsalFlags {
 }
 
 /// Validates an `--expect-difference` value locally, before any request is sent.
-fn parse_difference(text: &str) -> Result<String, String> {
+fn parse_difference(text: &str) -> Result<String, machine::ParseExpectedError> {
     text.parse::<Expected>().map(|_| text.to_owned())
 }
 
