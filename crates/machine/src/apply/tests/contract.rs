@@ -138,18 +138,23 @@ fn old_payload_versions_are_upcast() {
 
 #[test]
 fn failed_upcast_reports_program_without_effects() {
-    for (program, reason) in [("fail", "it cannot"), ("loop", "used up its fuel")] {
+    let refusal = TransformFailure::Message {
+        text: "it cannot".into(),
+    };
+    for (program, reason) in [("fail", refusal), ("loop", TransformFailure::OutOfFuel)] {
         let mut run = Run::with_transform();
         run.outcome("put", "a one");
         run.contracted(Safeguards::default(), vec![upcast(1, 3, program)]);
         let failed = run.request(None, "put", "a two").outcome;
-        assert!(
-            matches!(&failed, Outcome::Failed(failure) if failure.code() == FailureCode::CastFailed
-                && failure.to_string().contains(reason)
-                && failure.to_string().contains("a two")
-                && failure.to_string().contains(program)),
-            "{failed:?}"
-        );
+        let Outcome::Failed(failure) = &failed else {
+            panic!("{failed:?}")
+        };
+        assert_eq!(failure.code(), FailureCode::CastFailed);
+        let Cause::Upcast { failed } = cause_of(failure) else {
+            panic!("{failure:?}")
+        };
+        assert_eq!((&failed.reason, failed.program.as_str()), (&reason, program));
+        assert!(failed.payload.contains("a two"), "{failed:?}");
         assert_eq!(run.stored("a"), "one in shape 1");
     }
 }
@@ -198,32 +203,20 @@ fn transform_removal_is_blocked_by_dependents() {
     let says = |run: &mut Run, parts: &[&str]| {
         let refused = run.remove(TRANSFORM, "");
         let message = reason(&refused);
-        assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+        let mut expected = ["notes", "command put", "(version 2)"].iter().chain(parts);
+        assert!(expected.all(|part| message.contains(part)), "{message}");
     };
     let Decision::Planned(change) = run.plan_contracted(Safeguards::default(), vec![upcast(1, 3, "!")]) else {
         panic!("the plan was rejected");
     };
-    let program = "programs of notes: the upcast of command put from version 1 to 3 (version 2); ";
-    says(
-        &mut run,
-        &[program, &format!("change {change} would install them: abort it")],
-    );
+    says(&mut run, &[&format!("change {change}")]);
     assert_eq!(run.step(change, Step::Abort), "done");
     let change = run.contracted(Safeguards::default(), vec![upcast(1, 3, "!")]);
     assert_eq!(run.step(change, Step::Finalize), "done");
-    says(
-        &mut run,
-        &[program, "seachange app remove notes, then seachange app purge notes"],
-    );
+    says(&mut run, &["seachange app remove notes", "seachange app purge notes"]);
     assert!(matches!(run.remove("notes", ""), Decision::Done { .. }));
-    says(
-        &mut run,
-        &[
-            program,
-            "notes was removed by entry",
-            "until it is purged: seachange app purge notes",
-        ],
-    );
+    let removal = format!("entry {}", run.machine.catalog().removed["notes"].index);
+    says(&mut run, &[&removal, "seachange app purge notes"]);
     assert!(matches!(run.purge(), Decision::Done { .. }));
     assert!(matches!(run.remove(TRANSFORM, ""), Decision::Done { .. }));
     // A contract without programs does not need the transform application.

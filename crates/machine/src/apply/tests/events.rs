@@ -1,6 +1,7 @@
 //! Tests of event versions, and of consumers that are pinned to a version.
 
 use super::*;
+use crate::change::Verdict;
 
 const STREAM: &str = "notes.log";
 
@@ -150,11 +151,15 @@ fn breaking_pinned_consumer_requires_override() {
     let Decision::Planned(change) = run.plan_emitting(2, events(2, &[]), breaking) else {
         panic!("the plan was rejected");
     };
-    let planned = run.machine.catalog().changes[&change].history[0].to_string();
+    let planned = &run.machine.catalog().changes[&change].history[0].kind;
+    let ChangeEventKind::Planned { breaks, allowed, .. } = planned else {
+        panic!("{planned:?}")
+    };
     assert!(
-        planned.contains("audit") && planned.contains("(audit is told)"),
-        "{planned}"
+        matches!(&breaks[..], [Break::Consumer { consumer, pin: 1, .. }] if consumer == "audit"),
+        "{breaks:?}"
     );
+    assert_eq!(allowed, "audit is told");
     assert_eq!(run.step(change, Step::Abort), "done");
     let change = run.emitting(2, events(2, &[(2, 1, "!")]), Safeguards::default());
     assert_eq!(run.step(change, Step::Finalize), "done");
@@ -227,14 +232,19 @@ fn dry_run_reports_effect_on_pinned_consumers() {
         allow_breaking: reason.map(str::to_owned),
         ..Safeguards::default()
     };
-    let message = |safeguards: &Safeguards, what: &str| {
+    let check = |safeguards: &Safeguards, name: &str| {
         let checks = change::preview(run.machine.catalog(), &plan, safeguards).checks;
-        assert!(
-            checks.iter().any(|check| check.what.contains(what)),
-            "{what}: {checks:?}"
-        );
+        checks.into_iter().find(|check| check.name == name).expect(name)
     };
-    message(&safeguards(&[(2, 1, "!")], None), "continue to serve audit (version 1)");
-    message(&safeguards(&[], None), "would break consumers");
-    message(&safeguards(&[], Some("because")), "(allowed: because)");
+    let served = check(&safeguards(&[(2, 1, "!")], None), "event_version");
+    assert_eq!(served.verdict, Verdict::Met);
+    assert!(served.what.contains("audit (version 1)"), "{served:?}");
+    let unserved = check(&safeguards(&[], None), "events");
+    assert_eq!(
+        (unserved.verdict, unserved.code),
+        (Verdict::Refused, Some("events_unserved"))
+    );
+    let allowed = check(&safeguards(&[], Some("because")), "breaking");
+    assert_eq!(allowed.verdict, Verdict::Warning);
+    assert!(allowed.what.contains("because"), "{allowed:?}");
 }

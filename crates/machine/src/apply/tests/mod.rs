@@ -62,6 +62,15 @@ fn assert_rejected(decision: &Decision, code: &str, fact: &str) {
     );
 }
 
+/// Returns the cause of a structured failure.
+#[track_caller]
+fn cause_of(failure: &Failure) -> &Cause {
+    match failure {
+        Failure::Structured(cause) => cause,
+        Failure::Message { .. } => panic!("the failure has no structured cause: {failure:?}"),
+    }
+}
+
 #[derive(Default, Clone)]
 struct Rows {
     rows: BTreeMap<(TableId, Vec<u8>), Row>,

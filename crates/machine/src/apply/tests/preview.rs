@@ -229,8 +229,17 @@ fn breaking_change_requires_recorded_reason() {
         panic!("{planned:?}");
     };
     let history = &run.machine.catalog().changes[&change].history;
-    let what = "planned: notes from version 1 to version 2, which drops refuse (payload version 1) (www)";
-    assert_eq!(history[0].to_string(), what);
+    let planned = ChangeEventKind::Planned {
+        application: "notes".into(),
+        from: Some(Version(1)),
+        to: Version(2),
+        breaks: vec![Break::Command {
+            name: "refuse".into(),
+            version: 1,
+        }],
+        allowed: "www".into(),
+    };
+    assert_eq!(history[0].kind, planned);
     run.ready(1, change);
     run.ready(2, change);
     assert_eq!(run.step(change, Step::Switch), "done");

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::apply::failure::ConversionFailure;
 
 /// A rehearser that runs trials as a node would, and records the results.
 #[derive(Default)]
@@ -309,7 +310,10 @@ fn unreadable_round_trip_is_reported() {
     );
     let failure = &fixture.rehearser.unreadable[0];
     assert_eq!(failure.code(), FailureCode::MigrationFailed);
-    assert!(failure.to_string().ends_with("version 4 trapped on it"), "{}", failure);
+    let Cause::Unconverted { row } = cause_of(failure) else {
+        panic!("{failure:?}")
+    };
+    assert_eq!(row.reason, ConversionFailure::Trapped { version: Version(4) });
 }
 
 #[test]

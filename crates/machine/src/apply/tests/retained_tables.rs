@@ -88,17 +88,13 @@ fn redeclared_table_regains_its_rows() {
         assert_eq!(run.total(), None);
         let named_again = run.warnings(with_tables(3, &[("totals", 1)]));
         run.finalize_tables(3, &[("totals", 1)]);
-        let (found, says_dropped, says_again) = match level {
-            Level(1) => (None, "permanently inaccessible", "starts empty"),
-            _ => (
-                Some(&b"7"[..]),
-                "can read them",
-                "contains the rows that version 1 wrote",
-            ),
-        };
-        assert_eq!(run.total(), found, "at level {level}");
-        assert!(dropped[0].contains(says_dropped), "{dropped:?}");
-        assert!(named_again[0].contains(says_again), "{named_again:?}");
+        let is_retained = level > Level(1);
+        assert_eq!(run.total(), is_retained.then_some(&b"7"[..]), "at level {level}");
+        // Both warnings name the table, and offer to purge it only if its rows are retained.
+        for warning in [&dropped[0], &named_again[0]] {
+            assert!(warning.contains("totals"), "{warning}");
+            assert_eq!(warning.contains("seachange app purge"), is_retained, "{warning}");
+        }
         let catalog = run.machine.catalog();
         assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
     }

@@ -119,10 +119,16 @@ fn trap_reverts_and_old_version_runs_command() {
     assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 2 }));
     assert_eq!((run.stage(change), run.in_force()), (Stage::Reverted, 1));
     let history = &run.machine.catalog().changes[&change].history;
-    let what = history.last().unwrap().to_string();
+    let last = &history.last().unwrap().kind;
+    let ChangeEventKind::AutomaticallyReverted {
+        trigger, position: 2, ..
+    } = last
+    else {
+        panic!("{last:?}")
+    };
     assert!(
-        what.starts_with("taken back by itself: version 2 trapped on command put") && what.contains("command 2 on"),
-        "{what}"
+        matches!(trigger, Trigger::Failed { new: Version(2), command, .. } if command == "put"),
+        "{trigger:?}"
     );
     let application = &run.machine.catalog().applications["notes"];
     assert_eq!(application.history.last(), Some(&(index, Version(1))));
@@ -253,10 +259,11 @@ fn exceeding_refusal_limit_reverts() {
     assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 1 }));
     assert_eq!((run.stage(change), run.in_force()), (Stage::Reverted, 1));
     let history = &run.machine.catalog().changes[&change].history;
-    assert!(
-        history.last().unwrap().to_string().contains("has refused 3 commands"),
-        "{history:?}"
-    );
+    let last = &history.last().unwrap().kind;
+    let ChangeEventKind::AutomaticallyReverted { trigger, .. } = last else {
+        panic!("{last:?}")
+    };
+    assert!(matches!(trigger, Trigger::Refused { refusals: 3, .. }), "{trigger:?}");
 }
 
 #[test]
@@ -454,17 +461,15 @@ fn thorough_plan_records_revert_cause() {
         assert_eq!(what, before.replacen("; reverted", &format!(" ({cause}); reverted"), 1));
         cause
     };
-    assert_eq!(
-        check(ON_TRAP, "a boom").to_string(),
-        "application_trapped: the application trapped on this command; nothing was changed"
-    );
-    let RevertCause::Failed(command, failure) = check(ON_TRAP, "a bad") else {
-        panic!("the command should have failed");
-    };
-    assert_eq!(
-        (command.as_str(), failure.code()),
-        ("put", FailureCode::MigrationFailed)
-    );
+    for (payload, code) in [
+        ("a boom", FailureCode::Trapped),
+        ("a bad", FailureCode::MigrationFailed),
+    ] {
+        let RevertCause::Failed(command, failure) = check(ON_TRAP, payload) else {
+            panic!("the command should have failed");
+        };
+        assert_eq!((command.as_str(), failure.code()), ("put", code));
+    }
     assert_eq!(
         check(after_refusals(0), "a more"),
         RevertCause::Refused("put".into(), "no".into())

@@ -55,9 +55,18 @@ impl Run {
         true
     }
 
-    pub(super) fn blocked_by(&self, change: ChangeId) -> Vec<String> {
+    pub(super) fn blocked_by(&self, change: ChangeId) -> Vec<BlockerKind> {
         let report = crate::change::report(self.machine.catalog(), change, self.machine.time());
-        report.blockers.iter().map(|blocker| blocker.kind.to_string()).collect()
+        report.blockers.into_iter().map(|blocker| blocker.kind).collect()
+    }
+
+    /// Returns the index that is the only blocker of `change`.
+    #[track_caller]
+    fn blocking_index(&self, change: ChangeId) -> PendingIndex {
+        match &self.blocked_by(change)[..] {
+            [BlockerKind::Index { pending }] => pending.clone(),
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Returns the row keys that an index scan yields.
@@ -202,9 +211,11 @@ fn switch_waits_for_index_backfill() {
         run.outcome("put", &format!(r#"k{row} {{"mail":{}}}"#, row / 2));
     }
     let change = run.prepared((2, 1, &[]), &[index("mail", "/mail", true)]);
+    let pending = run.blocking_index(change);
+    assert_eq!((pending.table.as_str(), pending.index.as_str()), ("notes", "mail"));
     assert_eq!(
-        run.blocked_by(change),
-        ["index mail of table notes is being backfilled: 0 rows so far"]
+        (pending.scanned, pending.paused, pending.has_violations()),
+        (0, false, false)
     );
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert!(run.fill(2));
@@ -214,11 +225,12 @@ fn switch_waits_for_index_backfill() {
     run.outcome("put", "k3 gone");
     while run.fill(2) {}
     run.check_indexes();
-    let unfit = "unique index mail of table notes: 1 row has the same values as another row (\"k4\" conflicts with \"k0\"): update or delete those \
-                 rows, or abort the change";
-    assert_eq!(run.blocked_by(change), [unfit]);
+    let pending = run.blocking_index(change);
+    assert_eq!((pending.duplicates, pending.failed), (1, 0));
+    let first = pending.first.unwrap();
+    assert_eq!((first.key, first.duplicate_of), ("k4".into(), Some("k0".into())));
     assert_eq!(run.outcome("put", r#"k4 {"mail":8}"#), r#"applied {"mail":9}"#);
-    assert_eq!(run.blocked_by(change), [""; 0]);
+    assert_eq!(run.blocked_by(change), []);
     assert_eq!(run.step(change, Step::Switch), "done");
     run.check_indexes();
     assert!(run.outcome("put", r#"k5 {"mail":8}"#).starts_with("refused"));
@@ -337,14 +349,16 @@ fn shape_change_maintains_old_and_new_index() {
     run.outcome("put", r#"b {"owner":"torn"}"#);
     let change = run.prepared((2, 2, &[1]), &[index("owner", "/holder", false)]);
     while run.fill(10) {}
-    assert!(run.blocked_by(change)[0].contains("1 row cannot be converted to the table's shape (\"b\": "));
+    let pending = run.blocking_index(change);
+    assert_eq!((pending.duplicates, pending.failed), (0, 1));
+    assert_eq!(pending.first.unwrap().key, "b");
     // A write that the upcoming version cannot read still succeeds. Rewriting the row in a readable form clears the
     // blocker.
     assert!(run.outcome("put", r#"c {"owner":"torn"}"#).starts_with("applied"));
-    assert!(run.blocked_by(change)[0].contains("2 rows"));
+    assert_eq!(run.blocking_index(change).failed, 2);
     run.outcome("put", "c gone");
     run.outcome("put", r#"b {"owner":"Bob"}"#);
-    assert_eq!(run.blocked_by(change), [""; 0]);
+    assert_eq!(run.blocked_by(change), []);
     assert_eq!(run.step(change, Step::Switch), "done");
     assert_eq!(run.scanned("owner", r#"{"equals":"Ada"}"#), ["a"]);
     run.outcome("put", r#"c {"holder":"Cyd"}"#);
@@ -399,15 +413,19 @@ fn invalid_index_declarations_are_rejected() {
         ..good.clone()
     };
     assert_eq!(check(&[fields(crate::limits::INDEX_FIELDS_MAX)]), Ok(()));
-    message(&[fields(crate::limits::INDEX_FIELDS_MAX + 1)], "must have between");
-    message(&[fields(0)], "must have between");
+    for count in [0, crate::limits::INDEX_FIELDS_MAX + 1] {
+        message(&[fields(count)], &format!("{count} fields"));
+    }
     let many = |count: usize| -> Vec<TableIndex> {
         (0..count)
             .map(|number| index(&format!("i{number}"), "/a", false))
             .collect()
     };
     assert_eq!(check(&many(crate::limits::INDEXES_OF_TABLE_MAX)), Ok(()));
-    message(&many(crate::limits::INDEXES_OF_TABLE_MAX + 1), "is limited to");
+    message(
+        &many(crate::limits::INDEXES_OF_TABLE_MAX + 1),
+        &format!("{} indexes", crate::limits::INDEXES_OF_TABLE_MAX),
+    );
 }
 
 proptest! {

@@ -8,6 +8,15 @@ use proptest::prelude::*;
 use super::*;
 use crate::tables::json;
 
+/// Returns the moves that block `change`, which must have no other blockers.
+fn blocking_moves(run: &Run, change: ChangeId) -> Vec<PendingMove> {
+    let pending = |blocker| match blocker {
+        BlockerKind::Moved { pending } => pending,
+        other => panic!("{other:?}"),
+    };
+    run.blocked_by(change).into_iter().map(pending).collect()
+}
+
 /// Implements the move queries. They split notes `{"owner":…,"color":…}` into `notes` and `colors`, or change their
 /// keys.
 pub(super) fn move_query(query: &str, payload: &[u8]) -> CallOutcome {
@@ -185,13 +194,12 @@ fn split_and_revert_preserve_concurrent_writes() {
         ("c", r#"{"owner":"Cleo","color":"blue"}"#),
     ]);
     let change = run.plan_moves(&["notes", "colors"], split(), false);
-    assert_eq!(
-        run.blocked_by(change),
-        [
-            "rows are being moved from table notes to table notes: 0 so far",
-            "rows are being moved from table notes to table colors: 0 so far"
-        ]
-    );
+    let pending = blocking_moves(&run, change);
+    let progress: Vec<_> = pending
+        .iter()
+        .map(|it| (it.from.as_str(), it.to.as_str(), it.scanned, it.has_violations()))
+        .collect();
+    assert_eq!(progress, [("notes", "notes", 0, false), ("notes", "colors", 0, false)]);
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert!(run.move_rows(2));
     run.outcome("put", r#"a {"owner":"Ada","color":"green"}"#);
@@ -269,16 +277,25 @@ fn unmovable_rows_block_until_fixed_or_approved() {
     ]);
     let change = run.plan_moves(&["notes"], by_owner(), false);
     while run.move_rows(100) {}
-    let waits = "in the move from table notes to table notes, 2 rows cannot be moved (\"b\": seven has no place): update or delete those rows, \
-                 skip the rows that cannot be moved (seachange change approve 10), or abort the change";
-    assert_eq!(run.blocked_by(change), [waits]);
+    let failures = |run: &Run| {
+        let [pending] = blocking_moves(run, change).try_into().unwrap();
+        assert_eq!(pending.clashes, 0);
+        (pending.failed, pending.first.unwrap())
+    };
+    let (failed, first) = failures(&run);
+    assert_eq!(
+        (failed, first.key, first.reason.as_str()),
+        (2, "b".into(), "seven has no place")
+    );
     assert_eq!(
         run.outcome("put", r#"b {"owner":"Bob"}"#),
         r#"applied {"owner":"Bob","color":7}"#
     );
-    assert!(run.blocked_by(change)[0].contains("1 row cannot be moved (\"c\": a program cannot read it"));
+    let (failed, first) = failures(&run);
+    assert_eq!((failed, first.key), (1, "c".into()));
+    assert!(first.reason.contains("JSON"), "{}", first.reason);
     assert_eq!(run.step(change, Step::Approve), "done");
-    assert_eq!(run.blocked_by(change), [""; 0]);
+    assert_eq!(run.blocked_by(change), []);
     assert_eq!(run.step(change, Step::Switch), "done");
     assert_eq!(run.table("notes").len(), 2);
 }
@@ -360,7 +377,7 @@ fn lossy_or_conflicting_moves_are_rejected() {
             &["notes", "pages"],
             vec![whole("notes", "pages")],
             "rows_unmoved",
-            "what happens to the rows",
+            "`since = N`",
         ),
         (
             &["pages"],
@@ -439,7 +456,7 @@ fn moves_convert_shapes_in_both_directions() {
         run.ready(2, change);
         while run.move_rows(10) {}
         run.outcome("put", r#"b {"owner":"Bob","color":"blue"}"#);
-        assert_eq!(run.blocked_by(change), [""; 0]);
+        assert_eq!(run.blocked_by(change), []);
         assert_eq!(run.step(change, Step::Switch), "done");
         assert_eq!(run.table("pages")["b"], r#"{"holder":"Bob","color":"blue"}"#);
         run.notes.act = Some(|context| context.put("pages", b"b", br#"{"holder":"Eve"}"#));
