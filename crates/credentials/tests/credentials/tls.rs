@@ -236,11 +236,22 @@ async fn common_file_formats_are_accepted() {
         Ok("a"),
         "key and certificate in one file"
     );
-    let refused = |text: &[u8]| opened(text).unwrap_err().to_string();
-    assert!(refused(&std::fs::read(&key).unwrap()).contains("this is a private key"));
-    assert!(refused(b"").contains("contains no certificate"));
-    assert!(refused(&vec![b' '; (1 << 20) + 1]).contains("exceeds the limit"));
-    assert!(!refused(&vec![b' '; 1 << 20]).contains("exceeds the limit"));
+    let hint = |text: &[u8]| match opened(text) {
+        Err(Error::Holds {
+            what: "certificate",
+            hint,
+            ..
+        }) => hint,
+        other => panic!("{other:?}"),
+    };
+    assert!(hint(&std::fs::read(&key).unwrap()).contains("private key"));
+    assert_eq!(hint(b""), "");
+    assert_eq!(hint(&vec![b' '; 1 << 20]), "");
+    let too_large = opened(&vec![b' '; (1 << 20) + 1]);
+    assert!(
+        matches!(&too_large, Err(Error::File { why, .. }) if why.contains("1048577 bytes")),
+        "{too_large:?}"
+    );
     fixture.node("b", 365);
     std::fs::copy(fixture.path("b.crt"), &certificate).unwrap();
     assert!(
@@ -336,9 +347,5 @@ async fn non_node_certificate_blocks_tls_change() {
     assert_eq!(a.stands_against(&Security::default()), None);
     fixture.write("a", fixture.authority().gateway("a", &[], 365).unwrap());
     fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
-    assert!(
-        a.stands_against(&Security::default())
-            .unwrap()
-            .contains("is not marked as a node certificate")
-    );
+    assert!(a.stands_against(&Security::default()).unwrap().contains("--peer-names"));
 }

@@ -133,7 +133,7 @@ async fn dry_run_reports_checks_without_writing() {
     let checks = found["checks"].as_array().unwrap();
     let usage = checks.iter().find(|check| check["name"] == "usage");
     let message = usage.unwrap()["what"].as_str().unwrap();
-    assert!(message.contains("command transfer 7 times"), "{found}");
+    assert!(message.contains("transfer") && message.contains("7 times"), "{found}");
     let mut unnamed = plan.clone();
     unnamed["manifest"]["application"] = json!("No Name");
     let found = served

@@ -302,6 +302,7 @@ async fn forwarded_unknown_outcome_retries_only_with_session() {
 async fn hung_leader_is_abandoned_after_election() {
     for (idempotency_key, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
+        let former = follower.fake.state.lock().leader.unwrap();
         let waits = "/v1/apps/ledger/commands/wait";
         let requested = follower.http.call("POST", waits, idempotency_key, b"{}");
         let elected = async {
@@ -314,7 +315,7 @@ async fn hung_leader_is_abandoned_after_election() {
         if let Some(code) = code {
             assert_eq!(response.problem().1, code);
             assert!(
-                response.text().contains("another node is now the leader"),
+                response.text().contains(&format!("node {former}")),
                 "{}",
                 response.text()
             );

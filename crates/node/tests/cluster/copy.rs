@@ -30,7 +30,15 @@ async fn begin(
     let starts: Vec<Index> = nothing.into_iter().chain(snapshots).collect();
     let start = start(&starts, listing.last, from, None).expect("it is there");
     let start = start.expect("there is one");
-    let copy = SnapshotCopy::begin(&world.environment, directory, (listing.cluster, listing.node), start);
+    let copy = SnapshotCopy::begin(
+        &world.environment,
+        directory,
+        store::log::Identity {
+            cluster: listing.cluster,
+            node: listing.node,
+        },
+        start,
+    );
     (listing, copy.expect("the directory is empty"), start)
 }
 
@@ -125,10 +133,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
     .expect("the write succeeds");
     assert!(!replayed(&world, &whole).last().expect("there are some").is_equal());
     let served = world.try_start("later", &[1, 2], None).await.err();
-    assert!(
-        matches!(&served, Some(StartError::Store(reason)) if reason.contains("cannot serve from")),
-        "{served:?}"
-    );
+    assert!(matches!(&served, Some(StartError::ReplayCopy(_))), "{served:?}");
     a.node.shutdown().await;
 }
 
@@ -256,8 +261,8 @@ async fn malformed_copy_data_is_rejected() {
     for (wrong, reason) in [
         (Bytes::new(), "did not send entry 1"),
         (flipped.into(), "checksum"),
-        (behind, "entry 2, but expected entry 1"),
-        (page.slice(1..), "damaged at byte 0"),
+        (behind, "entry 2"),
+        (page.slice(1..), "byte 0"),
     ] {
         let error = log
             .put(&wrong, listing.last)
@@ -285,7 +290,10 @@ async fn malformed_copy_data_is_rejected() {
         SnapshotCopy::begin(
             &world.environment,
             &position(name),
-            (listing.cluster, listing.node),
+            store::log::Identity {
+                cluster: listing.cluster,
+                node: listing.node,
+            },
             start,
         )
         .expect("new")

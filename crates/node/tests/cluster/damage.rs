@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use machine::Consistency;
+use node::StartError;
 use node::limits::REBUILDS_MAX;
 
 use crate::world::{World, stop, total};
@@ -112,7 +113,7 @@ async fn corrupt_log_requires_ordered_rebuild() {
     let error = world.try_start("c", &[1], None).await.err().expect("it does not start");
     let text = error.to_string();
     assert!(
-        text.contains("damaged at byte") && text.contains("seachange rebuild"),
+        matches!(error, StartError::Store(_)) && text.contains("at byte") && text.contains("seachange rebuild"),
         "{text}"
     );
     assert!(text.contains(&*segment.to_string_lossy()), "{text}");
@@ -150,10 +151,9 @@ async fn truncated_log_prevents_start() {
         std::fs::write(path, bytes).expect("it can be written");
     }
     let error = world.try_start("c", &[1], None).await.err().expect("it does not start");
-    let text = error.to_string();
     assert!(
-        text.contains("end of the log") && text.contains("seachange rebuild"),
-        "{text}"
+        matches!(&error, StartError::LogTruncated(text) if text.contains("seachange rebuild")),
+        "{error:?}"
     );
     node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
@@ -172,8 +172,8 @@ async fn repeatedly_failing_rebuild_gives_up() {
     world.add(&[&a], 1).await;
     stop(a).await;
     let failed = world.try_start_damaged("a", REBUILDS_MAX + 1).await;
-    let text = failed.err().expect("it does not start").to_string();
-    assert!(text.contains("still cannot be read"), "{text}");
+    let error = failed.err().expect("it does not start");
+    assert!(matches!(error, StartError::RebuildsExhausted(_)), "{error:?}");
     let a = world.try_start_damaged("a", REBUILDS_MAX).await.expect("it starts");
     assert_eq!(world.add(&[&a], 1).await, "2");
     stop(a).await;
@@ -285,7 +285,7 @@ async fn divergence_without_majority_is_reported() {
         member.cluster.scan_disk().await.expect("its disk is sound");
         let problems = member.cluster.status().problems;
         assert!(
-            matches!(&problems[..], [one] if one.contains("the data of a, b differed") && one.contains("seachange rebuild")),
+            matches!(&problems[..], [one] if one.contains("a, b") && one.contains("seachange rebuild")),
             "{problems:?}"
         );
     }

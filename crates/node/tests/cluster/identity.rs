@@ -34,9 +34,18 @@ fn remove_segments(data: &Path) {
     }
 }
 
-async fn start_error(world: &World, name: &str) -> String {
+async fn start_error(world: &World, name: &str) -> StartError {
     let started = world.try_start(name, &[1], None).await;
-    started.err().expect("it does not start").to_string()
+    started.err().expect("it does not start")
+}
+
+/// Asserts that the node does not start because its log is missing, and that the error suggests each of `remedies`.
+async fn assert_log_missing(world: &World, name: &str, remedies: &[&str]) {
+    let error = start_error(world, name).await;
+    assert!(
+        matches!(&error, StartError::LogMissing(text) if remedies.iter().all(|remedy| text.contains(remedy))),
+        "{error:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,10 +57,7 @@ async fn voter_without_log_requires_rebuild() {
         stop(c).await;
         remove(&world.data("c"), parts);
         for _ in 0..2 {
-            let text = start_error(&world, "c").await;
-            for message in ["its log is missing", "--join", "seachange rebuild"] {
-                assert!(text.contains(message), "{parts:?}: {text}");
-            }
+            assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
         }
         node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
         c = world.start("c", &[1], None).await;
@@ -62,8 +68,7 @@ async fn voter_without_log_requires_rebuild() {
     stop(c).await;
     remove(&world.data("c"), &["state", "snapshots"]);
     remove_segments(&world.data("c"));
-    let text = start_error(&world, "c").await;
-    assert!(text.contains("its log is missing"), "{text}");
+    assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
     for member in [a, b] {
         stop(member).await;
     }
@@ -109,14 +114,9 @@ async fn founder_without_data_does_not_bootstrap_again() {
 
     remove(&world.data("a"), &["state"]);
     remove_segments(&world.data("a"));
-    let text = start_error(&world, "a").await;
-    assert!(
-        text.contains("its log is missing") && text.contains("seachange restore"),
-        "{text}"
-    );
+    assert_log_missing(&world, "a", &["seachange restore"]).await;
     remove(&world.data("a"), &["log", "notes", "lock"]);
-    let text = start_error(&world, "a").await;
-    assert!(text.contains("its log is missing") && text.contains("--join"), "{text}");
+    assert_log_missing(&world, "a", &["--join"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,11 +127,8 @@ async fn log_without_identity_is_rejected_and_preserved() {
     let file = world.data("a").join(IDENTITY_FILE);
     let bytes = std::fs::read(&file).expect("an identity");
     std::fs::remove_file(&file).expect("it can be removed");
-    let text = start_error(&world, "a").await;
-    assert!(
-        text.contains("contains a node's log") && text.contains("put the file back"),
-        "{text}"
-    );
+    let error = start_error(&world, "a").await;
+    assert!(matches!(error, StartError::IdentityMissing(_)), "{error:?}");
     std::fs::write(&file, bytes).expect("it can be written");
     stop(world.start("a", &[1], None).await).await;
 }
@@ -141,7 +138,7 @@ async fn interrupted_restore_does_not_start() {
     for left in [node::RESTORE_STAGING, "state"] {
         let world = World::new();
         std::fs::create_dir_all(world.data("a").join(left)).expect("a directory");
-        let text = start_error(&world, "a").await;
+        let text = start_error(&world, "a").await.to_string();
         assert!(text.contains("restore"), "{text}");
         assert!(!world.data("a").join(IDENTITY_FILE).exists());
     }

@@ -67,7 +67,9 @@ async fn entry_that_crashes_twice_parks_node() {
     let status = parked.cluster.status();
     let reason = status.parked.unwrap_or_default();
     assert!(
-        reason.contains("has stopped this node 2 times") && reason.contains("remove the file fault"),
+        ["2 times", "file fault", "seachange entry skip"]
+            .iter()
+            .all(|value| reason.contains(value)),
         "{reason}"
     );
     assert!(status.committed > status.applied, "the node keeps replicating");
@@ -188,7 +190,7 @@ async fn poison_entry_is_skipped_everywhere_and_in_replay() {
 
     let ahead = skip(&world, &all, entry.next()).await;
     assert!(
-        matches!(&ahead, Decision::Refused { code: "skip_refused", reason } if reason.contains("fails at entry")),
+        matches!(&ahead, Decision::Refused { code: "skip_refused", reason } if [entry, entry.next()].iter().all(|index| reason.contains(&format!("entry {index}")))),
         "{ahead:?}"
     );
     let decided = skip(&world, &all, entry).await;

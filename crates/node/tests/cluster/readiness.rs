@@ -3,23 +3,23 @@
 use std::time::Duration;
 
 use environment::timeout;
-use machine::{Body, Catalog, Decision, Index, MemberUpdate, Stage, Status, UpdateMember};
+use machine::{Body, Catalog, Decision, Index, MemberUpdate, NotReady, Stage, Status, UpdateMember};
 
 use crate::world::{Member, WAIT_TIMEOUT, World, stop};
 
 /// Waits until the member's readiness check gives the expected result: success, or a reason that contains the given text.
-async fn await_readiness(world: &World, member: &Member, expected: Result<(), &str>) {
+async fn await_readiness(world: &World, member: &Member, expected: Result<(), fn(&NotReady) -> bool>) {
     let mut last = None;
     let waited = timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
             match (last.insert(member.cluster.readiness().await), expected) {
                 (Ok(()), Ok(())) => return,
-                (Err(reason), Err(text)) if reason.to_string().contains(text) => return,
+                (Err(reason), Err(is_expected)) if is_expected(reason) => return,
                 _ => world.environment.sleep(Duration::from_millis(10)).await,
             }
         }
     });
-    assert!(waited.await.is_ok(), "expected {expected:?}, got {last:?}");
+    assert!(waited.await.is_ok(), "unexpected readiness: {last:?}");
 }
 
 /// Returns whether the drain was accepted.
@@ -60,7 +60,7 @@ async fn replacement_is_unready_but_learner_is_ready() {
     // At a different address, the replacement waits in case the old node returns.
     world.change_address("c");
     let c = world.start("c", &[1], Some(&a.peer)).await;
-    await_readiness(&world, &c, Err("does not vote yet")).await;
+    await_readiness(&world, &c, Err(|reason| matches!(reason, NotReady::NotVoter(_)))).await;
     assert!(!drain(&world, &[&a, &b], &b).await);
     assert!(drain(&world, &[&a, &b], &learner).await);
     stop_all([a, b, c, learner]).await;
@@ -108,7 +108,15 @@ async fn rebuilt_voter_does_not_count_until_it_votes() {
     lifecycle
         .update_metadata(|metadata| metadata.votes_from = Some(Index(1_000_000)))
         .unwrap();
-    await_readiness(&world, &c, Err("does not vote until")).await;
+    let lost_entries = |reason: &NotReady| {
+        matches!(
+            reason,
+            NotReady::LostEntries {
+                until: Index(1_000_000)
+            }
+        )
+    };
+    await_readiness(&world, &c, Err(lost_entries)).await;
     assert!(!drain(&world, &[&a, &b, &c], &b).await);
     lifecycle
         .update_metadata(|metadata| metadata.votes_from = Some(Index(1)))
@@ -130,7 +138,9 @@ async fn readiness_requires_only_the_active_version() {
     stop(a).await;
     // There is no command to replay, so the node does not park.
     let a = world.start("a", &[], None).await;
-    await_readiness(&world, &a, Err("cannot run version 1 of adder")).await;
+    let lacks_code =
+        |reason: &NotReady| matches!(reason, NotReady::CodeMissing(text) if text.contains("version 1 of adder"));
+    await_readiness(&world, &a, Err(lacks_code)).await;
     assert_eq!(a.cluster.status().parked, None);
     stop(a).await;
 }
@@ -146,7 +156,7 @@ async fn nodes_that_differ_are_not_ready() {
     world.add(&[&a, &b], 1).await;
     world.propose(&[&a, &b], Body::MarkDigest).await;
     for member in [&a, &b] {
-        await_readiness(&world, member, Err("data differed")).await;
+        await_readiness(&world, member, Err(|reason| matches!(reason, NotReady::Diverged(_)))).await;
     }
     stop_all([a, b]).await;
 }

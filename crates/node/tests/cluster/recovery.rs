@@ -6,11 +6,18 @@ use std::sync::Arc;
 
 use environment::timeout;
 use machine::{Index, NodeId, Recover};
-use node::{ExitReason, StartError, Survivor};
+use node::{ExitReason, PlannedLog, RecoveryError, StartError, Survivor};
 use store::log::{Identity, Log};
 use store::state::{Backend, Error, FjallBackend, FjallOptions};
 
 use crate::world::{WAIT_TIMEOUT, World, stop};
+
+fn planned_log(survivor: &Survivor) -> PlannedLog {
+    PlannedLog {
+        cluster: survivor.cluster,
+        last: survivor.last,
+    }
+}
 
 fn backend(directory: &Path) -> Result<Arc<dyn Backend>, Error> {
     Ok(Arc::new(FjallBackend::open(directory, FjallOptions::default())?))
@@ -52,30 +59,24 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
         reason: "a fire".into(),
     };
     let recover = |name: &'static str, survivor: &Survivor| {
-        let (last, how) = ((survivor.cluster, survivor.last), how(survivor));
+        let (last, how) = (planned_log(survivor), how(survivor));
         let (environment, data) = (world.environment.clone(), world.data(name));
         async move { node::recover(&environment, backend, &data, last, how).await }
     };
-    assert!(
-        recover("b", &a)
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("the plan is for node")
-    );
+    let error = recover("b", &a).await.unwrap_err();
+    assert!(matches!(error, RecoveryError::OtherNode(_)), "{error:?}");
     let elsewhere = Survivor {
         cluster: machine::ClusterId(7),
         ..a.clone()
     };
+    let error = recover("a", &elsewhere).await.unwrap_err();
     assert!(
-        recover("a", &elsewhere)
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("the plan is for cluster 0000000000000007")
+        matches!(&error, RecoveryError::OtherCluster(text) if text.contains("0000000000000007")),
+        "{error:?}"
     );
     let at: Index = recover("a", &a).await.expect("it is the only voter").index;
-    assert!(recover("a", &a).await.unwrap_err().to_string().contains("plan again"));
+    let error = recover("a", &a).await.unwrap_err();
+    assert!(matches!(error, RecoveryError::StalePlan(_)), "{error:?}");
     let a = world.start("a", &[1], None).await;
     assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");
     assert!(a.cluster.status().applied > at);
@@ -129,13 +130,7 @@ async fn interrupted_recovery_must_be_repeated() {
             committed: survivor.committed,
             reason: "a fire".into(),
         };
-        node::recover(
-            &world.environment,
-            backend,
-            &data,
-            (survivor.cluster, survivor.last),
-            how,
-        )
+        node::recover(&world.environment, backend, &data, planned_log(&survivor), how)
     };
     let first = recover().await.unwrap();
     drop_last_record(&world, "a", &survivor).await;

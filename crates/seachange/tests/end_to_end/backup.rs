@@ -62,8 +62,12 @@ async fn backup_under_load_restores_same_digest() {
         created["cluster"], backed["cluster"],
         "nodes of the old cluster must not mix with it"
     );
+    // The directory is no longer empty.
     let again = line.run(&directories.iter().map(String::as_str).collect::<Vec<_>>());
-    assert!(again.code == 1 && again.err.contains("is not empty"), "{again:?}");
+    assert!(
+        again.code == 1 && again.err.contains(&restored.display().to_string()),
+        "{again:?}"
+    );
 
     let first = NodeProcess::start(&restored, "r1", None);
     let second = NodeProcess::start(&position.path().join("second"), "r2", first.ready["peer"].as_str());

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use seachange::demo::local_cluster::LocalCluster;
 
-use crate::binary::{CommandLine, CommandOutput, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, assert_mentions, cluster, program, run};
 
 fn serve(data: &Path, more: &[&str]) -> CommandOutput {
     run(Command::new(program())
@@ -76,7 +76,8 @@ async fn directory_in_use_is_rejected() {
     let cluster = with_files().await;
     let provided = serve(&cluster.nodes()[0].data(), &[]);
     assert_eq!(provided.code, 1, "{provided:?}");
-    assert!(provided.err.contains("is in use by another process"), "{provided:?}");
+    let in_use = node::StartError::InUse(cluster.nodes()[0].data());
+    assert_mentions(&provided.err, &[&in_use.to_string()]);
     CommandLine::of(&cluster).ok(&["status", "--check"]);
     cluster.stop().await;
 }
@@ -112,12 +113,7 @@ async fn newer_file_format_is_rejected_without_changes() {
         std::fs::write(&path, &bytes).unwrap();
         let provided = serve(&copied, &[]);
         assert_eq!(provided.code, 1, "{file:?}: {provided:?}");
-        let message = format!("is a {what} of format 9");
-        assert!(
-            provided.err.contains(&message) && provided.err.contains("newer binary"),
-            "{file:?}: {provided:?}"
-        );
-        assert!(provided.err.contains(&path.display().to_string()), "{provided:?}");
+        assert_mentions(&provided.err, &[&path.display().to_string(), what, "format 9"]);
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "{file:?} was changed");
     }
     // The original directory is unaffected.

@@ -350,8 +350,8 @@ async fn malformed_peer_frames_close_only_their_connection() {
         assert_eq!(response.get(8), Some(&2), "kind {kind}: {response:?}");
     }
     for (hello, reason) in [
-        (peer_hello((7, 9), ClusterId(0)), "have a version in common"),
-        (peer_hello((1, 1), ClusterId(0xbad)), "belongs to cluster bad"),
+        (peer_hello((7, 9), ClusterId(0)), "7 to 9"),
+        (peer_hello((1, 1), ClusterId(0xbad)), "cluster bad"),
     ] {
         let response = send_raw(address, &hello, environment).await;
         assert!(String::from_utf8_lossy(&response).contains(reason), "{response:?}");

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use client::wire::Verdict;
 use machine::Digest;
 use serde_json::Value;
 
 use crate::bad_input::{BadInputFixture, http};
-use crate::binary::app;
+use crate::binary::{app, assert_mentions, checks_with};
 
 /// Returns the source of a WAT application, which each case corrupts.
 fn counter() -> String {
@@ -104,7 +105,13 @@ async fn invalid_module_is_rejected_with_reason() {
     let planned: Value = serde_json::from_str(&response).unwrap();
     let change = planned["change"].to_string();
     let mut watch = line.follow(&["change", "watch", &change, "--json"]);
-    watch.until("starting it trapped");
+    let blocker = loop {
+        let mut blocker = watch.json()["blockers"][0].take();
+        if blocker["code"] == "mending" {
+            break blocker["what"].take();
+        }
+    };
+    assert_mentions(blocker.as_str().unwrap(), &["trapped"]);
     line.ok(&["change", "abort", &change]);
     assert_eq!(watch.ended().code, 0, "the watch should have ended");
     fixture.check_ignoring_modules().await;
@@ -155,10 +162,7 @@ async fn invalid_manifest_is_rejected_with_reason() {
             replaced("\"counter\"", &format!("\"{}\"", "c".repeat(65))),
             "invalid application name",
         ),
-        (
-            replaced("counter.counted", "ledger.transfers"),
-            "must be named counter.NAME",
-        ),
+        (replaced("counter.counted", "ledger.transfers"), "counter.NAME"),
         (
             replaced("{ name = \"count\" }", "{ name = \"count\" }, { name = \"count\" }"),
             "twice",
@@ -195,13 +199,13 @@ async fn invalid_manifest_is_rejected_with_reason() {
                 "{ name = \"counters\" }",
                 "{ name = \"counters\", shape = 2, converts = [2] }",
             ),
-            "the table's own shape",
+            "`converts`",
         ),
         (with("tabels = []"), "tabels"),
-        (with(&format!("queries = [{}]", names(257))), "the limit of 256"),
+        (with(&format!("queries = [{}]", names(257))), "257 queries"),
         (
             with(&format!("about = \"{}\"", "x".repeat(64 << 10))),
-            "exceeds the limit",
+            &format!("{} bytes", machine::limits::MANIFEST_BYTES_MAX),
         ),
     ] {
         let directory = package(&manifest, &module);
@@ -248,24 +252,15 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     let nothing = line.fails(6, &["app", "upgrade", "flights", &text_of(&app("flights-1"))]);
     assert!(nothing.contains("not installed"), "{nothing}");
     let other = line.fails(2, &["app", "upgrade", "flights", &text_of(&app("ledger-2"))]);
-    assert!(other.contains("contains a version of ledger"), "{other}");
+    assert_mentions(&other, &[&text_of(&app("ledger-2")), "flights"]);
 
     let same = upgrade(other_first.path());
     assert!(same.contains("version_not_newer"), "{same}");
     let without_convert = ledger(2, |manifest| manifest.replacen("converts = [1]", "", 1));
     let refused = upgrade(without_convert.path());
     assert!(refused.contains("shape_not_converted"), "{refused}");
-    let dry_run = line.fails(
-        6,
-        &[
-            "app",
-            "upgrade",
-            "ledger",
-            &text_of(without_convert.path()),
-            "--dry-run",
-        ],
-    );
-    assert!(dry_run.contains("rejected, for 1 reason"), "{dry_run}");
+    let dry_run = line.dry_run(6, &["app", "upgrade", "ledger", &text_of(without_convert.path())]);
+    assert_eq!(checks_with(&dry_run, Verdict::Refused), ["shapes"]);
     for (what, change) in [
         (
             "transfer (payload version 1)",
@@ -293,12 +288,10 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
         "upgrade",
         "ledger",
         &dropping,
-        "--dry-run",
         "--allow-breaking",
         "nobody sends it",
     ];
-    let dry_run = line.fails(5, &allowed);
-    assert!(dry_run.contains("accepted, with 1 warning"), "{dry_run}");
+    assert_eq!(checks_with(&line.dry_run(5, &allowed), Verdict::Warning), ["breaking"]);
 
     // Repeating an installation or upgrade succeeds without effect.
     let ledger_2 = text_of(&app("ledger-2"));
@@ -307,10 +300,8 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     let again = line.ok(&["app", "upgrade", "ledger", &ledger_2]);
     assert!(again.contains("seachange change revert"), "{again}");
     let second = upgrade(&app("ledger-3"));
-    assert!(
-        second.contains("change_running") && second.contains("is switched: finalize or revert it first"),
-        "{second}"
-    );
+    let running = format!("change {}", line.last_change().id);
+    assert_mentions(&second, &["(change_running)", &running, "switched"]);
     let shown: Value = serde_json::from_str(&line.ok(&["app", "show", "ledger", "--json"])).unwrap();
     line.ok(&["change", "finalize", &shown["reversible"].to_string()]);
     let refused = upgrade(&app("ledger-1"));

@@ -3,8 +3,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Once;
 
+use client::wire::{ChangeRecord, DryRun, Verdict};
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
+use serde_json::Value;
 
 /// Returns the path of the binary under test.
 pub fn program() -> &'static Path {
@@ -54,6 +56,58 @@ pub struct CommandOutput {
     pub err: String,
 }
 
+impl CommandOutput {
+    /// Parses the last line of the output of a command that was run with `--json`.
+    #[track_caller]
+    pub fn json(&self) -> Value {
+        last_object(&self.out)
+    }
+
+    /// Asserts the exit code and the error code of a command that was run with `--json`. Returns the error's `detail` and
+    /// `remedy`, in which a test can look for names and numbers.
+    #[track_caller]
+    pub fn error(&self, exit: i32, code: &str) -> String {
+        assert_eq!(self.code, exit, "{self:?}");
+        let error = last_object(&self.err);
+        assert_eq!(error["code"], code, "{self:?}");
+        ["detail", "remedy"]
+            .map(|field| error[field].as_str().unwrap_or_default())
+            .join("\n")
+    }
+}
+
+#[track_caller]
+fn last_object(text: &str) -> Value {
+    serde_json::from_str(text.lines().last().unwrap_or_default()).expect(text)
+}
+
+/// Asserts that a dry run has a check with this name and verdict, whose text mentions all of `values`.
+#[track_caller]
+pub fn assert_check(report: &DryRun, name: &str, verdict: Verdict, values: &[&str]) {
+    let mut checks = report
+        .checks
+        .iter()
+        .filter(|check| check.name == name && check.verdict == verdict);
+    assert!(
+        checks.any(|check| values.iter().all(|value| check.what.contains(value))),
+        "{name} {verdict} {values:?}: {report:#?}"
+    );
+}
+
+/// Returns the names of the checks of a dry run that have this verdict.
+pub fn checks_with(report: &DryRun, verdict: Verdict) -> Vec<&str> {
+    let checks = report.checks.iter().filter(|check| check.verdict == verdict);
+    checks.map(|check| check.name.as_str()).collect()
+}
+
+/// Asserts that `text` mentions all of `values`, such as names, numbers, flags and commands.
+#[track_caller]
+pub fn assert_mentions(text: &str, values: &[&str]) {
+    for value in values {
+        assert!(text.contains(value), "{value:?} is missing from: {text}");
+    }
+}
+
 impl CommandLine {
     pub fn of(cluster: &LocalCluster) -> CommandLine {
         CommandLine::at(cluster.addresses().join(","))
@@ -81,6 +135,36 @@ impl CommandLine {
         assert_eq!(result.code, code, "{arguments:?}: {result:?}");
         assert!(result.err.starts_with("seachange: "), "{result:?}");
         result.err
+    }
+
+    /// Runs a command with `--json`.
+    pub fn run_json(&self, arguments: &[&str]) -> CommandOutput {
+        self.run(&[arguments, &["--json"]].concat())
+    }
+
+    /// Runs a command with `--json` that must succeed, and returns the last object that it prints.
+    #[track_caller]
+    pub fn json(&self, arguments: &[&str]) -> Value {
+        last_object(&self.ok(&[arguments, &["--json"]].concat()))
+    }
+
+    /// Runs a command that must fail with this exit code and error code. See [`CommandOutput::error`].
+    #[track_caller]
+    pub fn error(&self, exit: i32, code: &str, arguments: &[&str]) -> String {
+        self.run_json(arguments).error(exit, code)
+    }
+
+    /// Runs an installation or upgrade as a dry run that must exit with `exit`.
+    #[track_caller]
+    pub fn dry_run(&self, exit: i32, arguments: &[&str]) -> DryRun {
+        let result = self.run_json(&[arguments, &["--dry-run"]].concat());
+        assert_eq!(result.code, exit, "{arguments:?}: {result:?}");
+        serde_json::from_value(result.json()).unwrap()
+    }
+
+    /// Returns the most recent change of an application.
+    pub fn last_change(&self) -> ChangeRecord {
+        serde_json::from_value(self.json(&["change", "list"])).unwrap()
     }
 
     /// Starts a command whose output is read while it runs.

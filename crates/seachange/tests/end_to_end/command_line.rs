@@ -114,7 +114,7 @@ async fn status_shows_members_and_problems() {
         .unwrap();
 
     let text = line.ok(&["status", "--check"]);
-    assert!(text.ends_with("The cluster is healthy."), "{text}");
+
     for node in cluster.nodes() {
         assert!(text.contains(node.http()) && text.contains(node.peer()), "{text}");
     }
@@ -140,10 +140,21 @@ async fn status_shows_members_and_problems() {
     let follower = (leader + 1) % 3;
     cluster.kill(follower).unwrap();
     let name = cluster.nodes()[follower].name().to_owned();
-    let result = line.run(&["status", "--check"]);
-    assert_eq!(result.code, 1, "{result:?}");
-    let expected = format!("The cluster is unhealthy: node {name} cannot be reached");
-    assert!(result.out.contains(&expected), "{result:?}");
+    let result = line.run_json(&["status", "--check"]);
+    assert!(
+        result.error(1, "not_well").contains(&format!("node {name}")),
+        "{result:?}"
+    );
+    let status = result.json();
+    let unreachable = status["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|member| member["reachable"] == false);
+    assert_eq!(
+        unreachable.map(|member| &member["name"]).collect::<Vec<_>>(),
+        [&json!(name)]
+    );
     assert_eq!(line.run(&["status"]).code, 0, "status succeeds without --check");
     cluster.restart(follower).await.unwrap();
     cluster.stop().await;

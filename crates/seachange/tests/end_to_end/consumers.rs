@@ -152,9 +152,11 @@ async fn trimmed_stream_reports_missed_events() {
     );
     let trimmed = line.ok(&["stream", "trim", STREAM, "--before", "4"]);
     assert!(
-        trimmed.contains("consumer audit is at offset 2 and has missed 2 events"),
+        trimmed.contains(&format!("seachange consumer reset {STREAM} audit")),
         "{trimmed}"
     );
+    let audit = line.json(&["consumer", "show", STREAM, "audit"]);
+    assert_eq!((&audit["offset"], &audit["missed"]), (&json!(2), &json!(2)), "{audit}");
     let shows_it = |line: &CommandLine| {
         let listed = line.ok(&["stream", "list", "--json"]);
         let listed = listed.lines().map(json_of).find(|stream| stream["name"] == STREAM);

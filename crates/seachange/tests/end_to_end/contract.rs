@@ -1,8 +1,9 @@
 //! Compatibility with older clients after an upgrade: upcasts, downcasts and payload schemas.
 
+use client::wire::Verdict;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, app, cluster};
+use crate::binary::{CommandLine, app, assert_check, assert_mentions, cluster};
 
 /// Returns a ledger 2 package that accepts only version 2 of `transfer`, and upcasts version 1 with `program`.
 fn package(program: &str) -> tempfile::TempDir {
@@ -44,30 +45,26 @@ async fn old_payload_version_is_upcast() {
 
     let broken = package(".amount = = 2");
     let broken = broken.path().display().to_string();
-    let refused = line.run(&["app", "upgrade", "ledger", &broken, "--dry-run"]);
-    assert_eq!(refused.code, 6, "{refused:?}");
-    let reason = "the upcast of command transfer from version 1 to 2 cannot be compiled: ";
-    let reason = refused.out.lines().find_map(|line| line.split_once(reason)).unwrap().1;
-    let missing = "runs the manifest's programs, is not installed yet";
-    assert!(refused.out.contains(missing), "{refused:?}");
-    // Without a dry run, the upgrade is rejected for the same reason, and nothing is planned or installed.
-    let error = line.fails(6, &["app", "upgrade", "ledger", &broken]);
-    assert!(
-        error.contains("nothing was planned") && error.contains(reason),
-        "{error}"
+    let refused = line.dry_run(6, &["app", "upgrade", "ledger", &broken]);
+    assert_check(
+        &refused,
+        "program",
+        Verdict::Refused,
+        &["transfer", "line 1, column 11"],
     );
+    assert_check(&refused, "contract", Verdict::Pending, &["transform"]);
+    // Without a dry run, the upgrade is rejected for the same reason, and nothing is planned or installed.
+    let error = line.error(6, "blocked", &["app", "upgrade", "ledger", &broken]);
+    assert_mentions(&error, &["line 1, column 11"]);
     let changes = line.ok(&["change", "list", "--json"]);
     assert_eq!(changes.lines().count(), 1, "{changes}");
 
     // The upcast converts dollars to cents.
     let next = package(".amount = .amount * 100");
     let next = next.path().display().to_string();
-    let dry_run = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
-    for expected in [
-        "clients can still send version 1 of command transfer",
-        "the upcast of command transfer from version 1 to 2 compiles",
-    ] {
-        assert!(dry_run.contains(expected), "{expected}: {dry_run}");
+    let dry_run = line.dry_run(0, &["app", "upgrade", "ledger", &next]);
+    for name in ["upcast", "program"] {
+        assert_check(&dry_run, name, Verdict::Met, &["transfer", "version 1"]);
     }
     line.ok(&["app", "upgrade", "ledger", &next, "--no-revert-on-trap"]);
     // Each transfer has a fee of 1. The balance of 1,000 first pays 2 dollars, and then 2 cents.
@@ -121,21 +118,17 @@ async fn pinned_consumer_receives_downcast_events() {
     }
     transfer(&line, &json!(50), "1");
     line.ok(&["consumer", "commit", "ledger.transfers", "audit", "--offset", "0"]);
-    let pinned = line.ok(&["consumer", "pin", "ledger.transfers", "audit", "--event-version", "1"]);
-    assert!(
-        pinned.contains("receives events of later versions as version 1"),
-        "{pinned}"
-    );
+    let pinned = line.json(&["consumer", "pin", "ledger.transfers", "audit", "--event-version", "1"]);
+    assert_eq!(pinned["event_version"], 1, "{pinned}");
 
     let unserved = with_event_version_2("");
     let unserved = unserved.path().display().to_string();
-    let refused = line.run(&["app", "upgrade", "ledger", &unserved, "--dry-run"]);
-    assert_eq!(refused.code, 6, "{refused:?}");
-    assert!(
-        refused
-            .out
-            .contains("consumer audit of ledger.transfers is pinned to version 1"),
-        "{refused:?}"
+    let refused = line.dry_run(6, &["app", "upgrade", "ledger", &unserved]);
+    assert_check(
+        &refused,
+        "events",
+        Verdict::Refused,
+        &["audit", "ledger.transfers", "version 1"],
     );
     let refused = line.fails(6, &["app", "upgrade", "ledger", &unserved]);
     assert!(refused.contains("events_unserved"), "{refused}");
@@ -144,11 +137,8 @@ async fn pinned_consumer_receives_downcast_events() {
         "[[streams.downcasts]]\nfrom = 2\nto = 1\nprogram = 'if .amount == 13 then error(\"unlucky\") else del(.fee) end'\n",
     );
     let served = served.path().display().to_string();
-    let dry_run = line.ok(&["app", "upgrade", "ledger", &served, "--dry-run"]);
-    assert!(
-        dry_run.contains("downcasts continue to serve audit (version 1)"),
-        "{dry_run}"
-    );
+    let dry_run = line.dry_run(0, &["app", "upgrade", "ledger", &served]);
+    assert_check(&dry_run, "event_version", Verdict::Met, &["audit (version 1)"]);
     line.ok(&["app", "upgrade", "ledger", &served]);
     transfer(&line, &json!(60), "1");
 

@@ -19,10 +19,7 @@ async fn each_build_replaces_the_previous_one() {
     let dev = |build: &str| line.run(&["app", "dev", &path, "--once", "--build", build]);
     copy("ledger-1");
     let failed = dev("exit 3");
-    assert!(
-        failed.code != 0 && failed.err.contains("failed: exit status"),
-        "{failed:?}"
-    );
+    assert!(failed.code == 1 && failed.err.contains("exit status: 3"), "{failed:?}");
     for version in 1..3 {
         let result = dev("cp built ledger.wasm");
         assert_eq!(result.code, 0, "{result:?}");
@@ -38,6 +35,11 @@ async fn each_build_replaces_the_previous_one() {
     assert_eq!(dev("cp built ledger.wasm").code, 0);
     let ada: Value = serde_json::from_str(&line.ok(&["get", "ledger", "accounts", "ada"])).unwrap();
     assert_eq!(ada["last"], "Lovelace");
-    let far = CommandLine::at("192.0.2.1:7070".to_owned()).run(&["app", "dev", &path, "--once"]);
-    assert!(far.code == 2 && far.err.contains("not on this machine"), "{far:?}");
+    // This address reaches the same node, but is not a loopback address.
+    let remote = cluster.nodes()[0].http().replace("127.0.0.1", "0.0.0.0");
+    let error = CommandLine::at(remote.clone()).error(2, "usage", &["app", "dev", &path, "--once"]);
+    assert!(
+        error.contains(&remote) && error.contains("seachange app upgrade"),
+        "{error}"
+    );
 }

@@ -153,8 +153,10 @@ fn released_backups_and_recordings_are_read() {
         node.stop();
 
         let (package, recording) = (app("ledger-1").display().to_string(), fixtures.file("ledger.recording"));
-        let tested = ok(program(), &["app", "test", &package, &recording]);
-        assert!(tested.contains(": 0 replies would differ"), "{tested}");
+        let tested = ok(program(), &["app", "test", &package, &recording, "--json"]);
+        let mut records = tested.lines().map(crate::served::json_of);
+        let compared = records.find(|record| record["what"] == "compared").expect(&tested);
+        assert_eq!(compared["answers_different"], 0, "{tested}");
     }
 }
 

@@ -25,8 +25,11 @@ async fn returning_voter_runs_missed_installation() {
         error.contains("(step_refused)") && error.contains("not waiting"),
         "{error}"
     );
-    let error = line.fails(1, &["change", "proceed-without", &change, "stranger"]);
-    assert!(error.contains("member \"stranger\" does not exist"), "{error}");
+    let error = line.error(1, "change_refused", &["change", "proceed-without", &change, "stranger"]);
+    assert!(
+        error.contains("\"stranger\"") && error.contains("/v1/members"),
+        "{error}"
+    );
     cluster.restart(2).await.unwrap();
     let back = CommandLine::at(cluster.nodes()[2].http().to_owned());
     assert!(back.ok(&["get", "ledger", "accounts", "ada"]).contains("Ada Lovelace"));

@@ -5,29 +5,25 @@ use std::time::Duration;
 
 use client::wire::Member;
 
-use crate::binary::{CommandLine, app, cluster, program};
+use crate::binary::{CommandLine, app, assert_mentions, cluster, program};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_lost_member_restores_health() {
     let (mut cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
-    assert!(line.ok(&["status"]).contains("One more voter may fail."));
+    assert_eq!(line.json(&["status"])["may_fail"], 1);
     let error = line.fails(1, &["members", "remove", "c"]);
     assert!(
         error.trim_end().ends_with("(members_degrade)") && error.contains("--allow-degraded"),
         "{error}"
     );
-    assert!(
-        line.fails(1, &["members", "remove", "stranger"])
-            .contains("no member is named")
-    );
-    assert!(
-        line.fails(1, &["members", "set", "a,b,d"])
-            .contains("member \"d\" does not exist")
-    );
+    let unknown = line.error(1, "failed", &["members", "remove", "stranger"]);
+    assert_mentions(&unknown, &["\"stranger\"", "seachange members list"]);
+    let unknown = line.error(1, "change_refused", &["members", "set", "a,b,d"]);
+    assert_mentions(&unknown, &["\"d\"", "/v1/members"]);
     cluster.kill(2).unwrap();
-    assert!(line.ok(&["status"]).contains("No voter may fail"));
+    assert_eq!(line.json(&["status"])["may_fail"], 0);
     assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
     // The leader considers the node alive until it has missed several heartbeats.
     let removed = environment::timeout(&environment, Duration::from_secs(60), async {
@@ -41,10 +37,7 @@ async fn removing_lost_member_restores_health() {
         }
     });
     let removed = removed.await.unwrap();
-    assert!(
-        removed.ends_with("voters from a, b, c to a, b, finalized\n"),
-        "{removed}"
-    );
+    assert_mentions(&removed, &["a, b, c to a, b", "finalized"]);
     assert!(!line.ok(&["members", "list"]).contains(" c "));
     line.ok(&["status", "--check"]);
     let list = line.ok(&["change", "list", "--json", "--all"]);
@@ -60,13 +53,12 @@ async fn members_can_lead_drain_and_be_removed() {
     let line = CommandLine::of(&cluster);
     // The installation is committed after the entry that made the last node a voter.
     line.install("ledger-1");
-    let tolerance = line.ok(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
-    assert!(
-        tolerance.contains("before") && tolerance.contains("the number of voters is even"),
-        "{tolerance}"
-    );
+    let tolerance = line.json(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
+    assert_eq!(tolerance["cautions"][0]["name"], "halves", "{tolerance}");
+    let steps = tolerance["steps"].as_array().unwrap();
+    assert_eq!([&steps[0]["may_fail"], &steps[steps.len() - 1]["may_fail"]], [1, 0]);
     let refused = line.fails(6, &["members", "remove", "c", "--dry-run"]);
-    assert!(refused.contains("tolerated failures from 1 to 0"), "{refused}");
+    assert_mentions(&refused, &["1 to 0", "--allow-degraded"]);
     let refused = line.fails(
         6,
         &["members", "set", "a", "--one-step", "--allow-degraded", "--dry-run"],
@@ -74,14 +66,22 @@ async fn members_can_lead_drain_and_be_removed() {
     assert!(refused.contains("changes 2 voters"), "{refused}");
     let twice = line.fails(1, &["members", "set", "a,a,b", "--allow-degraded"]);
     assert!(twice.contains("(change_refused)") && twice.contains("twice"), "{twice}");
-    let voter = line.fails(1, &["members", "promote", "b"]);
-    assert!(voter.contains("b is already a voter"), "{voter}");
+    let voter = line.error(1, "change_refused", &["members", "promote", "b"]);
     assert!(
-        line.fails(1, &["members", "replace", "c", "b"])
-            .contains("b is already a voter")
+        voter.starts_with("b ") && voter.contains("seachange members list"),
+        "{voter}"
     );
-    assert_eq!(line.ok(&["members", "transfer-leadership", "b"]), "b is the leader");
-    assert!(line.ok(&["members", "drain", "b"]).starts_with("b can be stopped"));
+    let voter = line.error(1, "failed", &["members", "replace", "c", "b"]);
+    assert!(
+        voter.starts_with("b ") && voter.contains("seachange members remove c"),
+        "{voter}"
+    );
+    assert_eq!(line.json(&["members", "transfer-leadership", "b"])["leader"], true);
+    let drained = line.run(&["members", "drain", "b"]);
+    assert!(
+        drained.code == 0 && drained.err.is_empty(),
+        "there must be no warning: {drained:?}"
+    );
     assert!(line.ok(&["members", "list"]).contains("drained"));
     assert!(line.fails(1, &["members", "drain", "c"]).contains("members_degrade"));
     line.ok(&["members", "drain", "b", "--cancel"]);
@@ -91,8 +91,8 @@ async fn members_can_lead_drain_and_be_removed() {
     let error = line.fails(1, &["members", "set", "a,b,c,d=127.0.0.1:0"]);
     assert!(error.contains("--join-first"), "{error}");
     let added = line.ok(&["members", "add", "d=127.0.0.1:0", "--join-first", "--allow-degraded"]);
-    assert!(added.contains("d is a voter, and counts as failed"), "{added}");
-    assert!(line.ok(&["status"]).contains("No voter may fail"));
+    assert_mentions(&added, &["seachange serve --name d --peer 127.0.0.1:0"]);
+    assert_eq!(line.json(&["status"])["may_fail"], 0);
     line.ok(&["members", "remove", "d"]);
     line.ok(&["members", "remove", "c", "--one-step", "--allow-degraded"]);
     let status = cluster.ended(2).await.unwrap();
@@ -157,7 +157,7 @@ async fn cluster_recovers_from_one_of_three() {
     };
     let survivor = file("a.json", line.ok(&["recover", "collect", "--data", &data]));
     let error = line.fails(1, &["recover", "plan", &survivor, "--destroyed", "b"]);
-    assert!(error.contains("neither a survivor nor destroyed"), "{error}");
+    assert_mentions(&error, &["c (node ", "--destroyed"]);
     let plan = line.ok(&["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"]);
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
     assert!(refused.contains(&survivor), "{refused}");
@@ -168,10 +168,7 @@ async fn cluster_recovers_from_one_of_three() {
     // Alternatively, a new cluster can be restored from the survivor's data, without forcing the old one.
     let restored = directory.path().join("restored").display().to_string();
     let result = line.ok(&["restore", "--from", &data, "--data", &restored]);
-    assert!(
-        result.contains("restored") && result.contains("the new cluster is"),
-        "{result}"
-    );
+    assert_mentions(&result, &[&format!("seachange serve --data {restored}")]);
     cluster.restart(0).await.unwrap();
     let total = line.ok(&["query", "ledger", "total", "{}"]);
     assert!(total.contains("\"balance\":10"), "{total}");

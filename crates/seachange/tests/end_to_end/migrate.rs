@@ -3,7 +3,7 @@
 use client::{Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, cluster};
+use crate::binary::{CommandLine, assert_mentions, cluster};
 
 fn import(line: &CommandLine, ids: impl Iterator<Item = u32>) {
     let all: Vec<Value> = ids
@@ -32,20 +32,16 @@ async fn migration_copies_then_follows_across_leader_change() {
 
     let start = ["migrate", "start", "--from", &from, "--app", "resources"];
     let with = |more: &[&'static str]| [&start[..], more].concat();
-    let estimate = target.ok(&with(&["--estimate", "--rows-per-second", "100"]));
-    assert!(
-        estimate.ends_with("2,500 rows would be copied, in at least 25 s; nothing was done."),
-        "{estimate}"
-    );
-    let late = target.fails(1, &with(&["--rows-per-second", "100", "--time-limit", "1s"]));
-    assert!(late.contains("stopped before all rows were copied"), "{late}");
+    let estimate = target.json(&with(&["--estimate", "--rows-per-second", "100"]));
+    assert_eq!([&estimate["rows"], &estimate["seconds"]], [2500, 25]);
+    assert!(migrations(&target).is_empty());
+    let late = target.run_json(&with(&["--rows-per-second", "100", "--time-limit", "1s"]));
+    late.error(1, "failed");
+    assert_eq!(late.json()["stage"], "aborted", "{late:?}");
     let done = target.ok(&start);
     assert!(done.contains("done") && done.contains("2,500 read"), "{done}");
-    let again = target.ok(&start);
-    assert!(
-        again.contains("2,500 read, as of source entry"),
-        "nothing should have been written: {again}"
-    );
+    let again = &target.json(&start)["tables"][0];
+    assert_eq!([&again["read"], &again["written"], &again["deleted"]], [2500, 0, 0]);
 
     let follows = target.ok(&[&start[..], &["--follow"]].concat());
     assert!(follows.contains("following changes"), "{follows}");
@@ -58,8 +54,7 @@ async fn migration_copies_then_follows_across_leader_change() {
     let compare = ["migrate", "compare", &id];
     source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
     // The comparison may be made before or after the removal, and must match either way.
-    let equal = target.ok(&compare);
-    assert!(equal.ends_with("rows are identical in both clusters."), "{equal}");
+    assert_eq!(target.ok(&[&compare[..], &["--json"]].concat()), "", "no row differs");
 
     let leader = green.leader().await.unwrap();
     green.kill(leader).unwrap();
@@ -70,7 +65,7 @@ async fn migration_copies_then_follows_across_leader_change() {
         "set",
         r#"{"id":"r0008","name":"zone","value":"east"}"#,
     ]);
-    assert_eq!(target.ok(&compare), "2,599 rows are identical in both clusters.");
+    assert_mentions(&target.ok(&compare), &["2,599 rows"]);
     let row = target.ok(&["get", "resources", "resources", "r0008"]);
     assert!(row.contains("east"), "{row}");
 
@@ -101,7 +96,7 @@ async fn transform_failure_blocks_later_rows() {
 
     const PROGRAM: &str = r#"if .key == "r0001" then null elif .key == "r0003" then error("no room") else .document | .kind |= ascii_upcase end"#;
     let stuck = target.fails(1, &start(&["--table", "resources", "--transform", PROGRAM]));
-    assert!(stuck.contains("a row cannot be imported"), "{stuck}");
+    assert_mentions(&stuck, &["seachange migrate resume", "--skip"]);
     let migration = migrations(&target).pop().unwrap();
     let table = &migration["tables"][0];
     assert_eq!(
@@ -141,21 +136,23 @@ async fn transform_failure_blocks_later_rows() {
         itself.contains("(migration_invalid)") && itself.contains("itself"),
         "{itself}"
     );
-    let unknown = target.fails(1, &start(&["--table", "accounts"]));
-    assert!(
-        unknown.contains("has no table \"accounts\" in the other cluster; its tables are resources"),
-        "{unknown}"
-    );
+    let unknown = target.error(1, "unknown_table", &start(&["--table", "accounts"]));
+    assert_mentions(&unknown, &["\"accounts\"", "resources"]);
     let missing = target.fails(1, &start(&["--table", "resources=accounts"]));
     assert!(
         missing.contains("(migration_invalid)") && missing.contains("no table \"accounts\""),
         "{missing}"
     );
-    let absent = target.fails(1, &["migrate", "start", "--from", &from, "--app", "ledger"]);
-    assert!(absent.contains("in the other cluster"), "{absent}");
+    // The application exists only in the target.
+    target.install("ledger-1");
+    let absent = target.error(
+        1,
+        "unknown_application",
+        &["migrate", "start", "--from", &from, "--app", "ledger"],
+    );
+    assert_mentions(&absent, &["ledger"]);
     blue.stop().await;
-    let silent = target.fails(1, &start(&[]));
-    assert!(silent.contains("the request to the other cluster failed"), "{silent}");
+    assert_mentions(&target.error(1, "change_refused", &start(&[])), &[&from]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,8 +185,7 @@ async fn migration_creates_collections_in_target() {
     http.send(&covers.header("content-type", "application/json"))
         .await
         .unwrap();
-    let equal = target.ok(&["migrate", "compare", &id]);
-    assert!(equal.contains("rows are identical"), "{equal}");
+    assert_eq!(target.ok(&["migrate", "compare", &id, "--json"]), "", "no row differs");
     assert_eq!(target.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
 
     // Expiry times are copied to the target.
@@ -211,8 +207,8 @@ async fn migration_creates_collections_in_target() {
         "--table",
         "books",
     ];
-    let broken = target.fails(1, &[&start[..], &["--transform", ".document | .since ="]].concat());
-    assert!(broken.contains("cannot be compiled"), "{broken}");
+    let broken = [&start[..], &["--transform", ".document | .since ="]].concat();
+    assert_mentions(&target.error(1, "change_refused", &broken), &["line 1, column"]);
     target.ok(&[&start[..], &["--transform", ".document | .title += \" II\" # more"]].concat());
     let found = target.ok(&["scan", "documents", "books", "--index", "title", "--equals", "Dune II"]);
     assert!(found.starts_with("dune\t"), "{found}");
@@ -224,7 +220,7 @@ async fn migration_creates_collections_in_target() {
             &migrations(&target).last().unwrap()["id"].to_string(),
         ],
     );
-    assert!(compared.contains("nothing was compared"), "{compared}");
+    assert_mentions(&compared, &["`seachange get`"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

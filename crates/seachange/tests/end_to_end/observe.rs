@@ -256,7 +256,7 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
             .count()
     };
     assert_eq!(
-        (logged("peer is not responding"), logged("peer is responding again")),
+        (logged(node::log_code::PEER_LOST), logged(node::log_code::PEER_RETURNED)),
         (1, 1),
         "{log}"
     );

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use client::wire::{Stage, Verdict};
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, app, cluster, run};
+use crate::binary::{CommandLine, app, assert_check, assert_mentions, checks_with, cluster, run};
 
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -48,24 +49,30 @@ async fn application_is_installed_upgraded_and_reverted() {
         "{usage}"
     );
     let next = app("ledger-2").display().to_string();
-    let dry_run = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
-    for expected in [
-        "from version 1 to version 2",
-        "not yet  the module is not in the cluster yet",
-        "yes      the module (",
-        "is responding and applying",
-        "accounts from shape 1 to 2",
-        "to undo: revert the change: version 1 is active",
-    ] {
-        assert!(dry_run.contains(expected), "{expected}: {dry_run}");
+    let upgrade = ["app", "upgrade", "ledger", &next];
+    let dry_run = line.dry_run(0, &upgrade);
+    assert_eq!((dry_run.from, dry_run.to), (Some(1), 2));
+    assert_eq!(checks_with(&dry_run, Verdict::Pending), ["module"]);
+    for name in ["module_runs", "node"] {
+        assert_check(&dry_run, name, Verdict::Met, &[]);
     }
-    let warned = line.fails(5, &["app", "upgrade", "ledger", &next, "--dry-run", "--finalize"]);
-    assert!(warned.contains("with 1 warning"), "{warned}");
+    let switch = dry_run.steps.iter().find(|step| step.name == "switch").unwrap();
+    assert_mentions(&switch.what, &["accounts", "1 to 2"]);
+    // The text form shows the same checks and steps.
+    let text = line.ok(&[&upgrade[..], &["--dry-run"]].concat());
+    for check in &dry_run.checks {
+        assert_mentions(&text, &[&format!("{:<7}  {}", check.verdict, check.what)]);
+    }
+    for step in &dry_run.steps {
+        assert_mentions(&text, &[&step.what, &step.undo]);
+    }
+    let warned = line.dry_run(5, &[&upgrade[..], &["--finalize"]].concat());
+    assert_eq!(checks_with(&warned, Verdict::Warning), ["way_back"]);
     let shown = json_of(&line.ok(&["app", "show", "ledger", "--json"]));
     assert_eq!(shown["in_force"], 1, "a dry run changes nothing");
 
-    let upgrade = line.ok(&["app", "upgrade", "ledger", &next]);
-    assert!(upgrade.contains("ledger version 2 is active"), "{upgrade}");
+    let switched = line.json(&upgrade);
+    assert_eq!((&switched["to"], &switched["stage"]), (&json!(2), &json!("switched")));
     assert_eq!(
         account(&line, "ada"),
         json!({"first": "Ada", "last": "Lovelace", "balance": {"amount": 1000, "currency": "USD"}})
@@ -110,18 +117,22 @@ async fn removed_application_keeps_data_until_purged() {
     line.ok(&["app", "remove", "ledger", "--reason", "moved away"]);
     let refused = line.fails(1, &["get", "ledger", "accounts", "ada"]);
     assert!(refused.contains("unknown_application"), "{refused}");
-    let shown = line.ok(&["app", "show", "ledger"]);
-    assert!(
-        shown.contains("removed by entry") && shown.contains("moved away"),
-        "{shown}"
+    let removed = &line.json(&["app", "show", "ledger"])["removed"];
+    assert_eq!(removed["reason"], "moved away");
+    assert_mentions(
+        &line.ok(&["app", "show", "ledger"]),
+        &[&format!("entry {}", removed["index"]), "moved away"],
     );
 
     line.ok(&["app", "install", &package]);
     assert_eq!(account(&line, "ada"), json!({"owner": "Ada Lovelace", "balance": 1050}));
     line.ok(&["app", "remove", "ledger"]);
     line.fails(2, &["app", "purge", "ledger"]);
-    let gone = line.ok(&["app", "purge", "ledger", "--permanent"]);
-    assert!(gone.contains("ledger was purged in 1 step"), "{gone}");
+    let purged = line.json(&["app", "purge", "ledger", "--permanent"]);
+    assert_eq!(
+        (&purged["application"], &purged["gone"]),
+        (&json!("ledger"), &json!(true))
+    );
     let list = line.ok(&["app", "list", "--json"]);
     assert!(!list.contains("ledger"), "{list}");
     line.ok(&["app", "install", &package]);
@@ -159,8 +170,8 @@ async fn dropped_table_is_listed_until_purged() {
         "{used}"
     );
     let arguments: Vec<&str> = purge.split(' ').skip(1).collect();
-    let gone = line.ok(&arguments);
-    assert!(gone.contains("table routes of flights was purged"), "{gone}");
+    let purged = line.json(&arguments);
+    assert_eq!((&purged["table"], &purged["gone"]), (&json!("routes"), &json!(true)));
     let shown = line.ok(&["app", "show", "flights"]);
     assert!(!shown.contains("purge"), "{shown}");
     cluster.stop().await;
@@ -283,9 +294,9 @@ async fn version_is_rehearsed_before_switch() {
     with_two_accounts_of(&line, LARGE_BALANCES);
     let next = app("ledger-2").display().to_string();
     let request = ["app", "upgrade", "ledger", &next, "--rehearse", "3"];
-    let dry_run = line.ok(&[&request[..], &["--dry-run"]].concat());
-    let tried = "version 2 is rehearsed on each command that version 1 applies, on the leader, which is the only node";
-    assert!(dry_run.contains(tried), "{dry_run}");
+    let dry_run = line.dry_run(0, &request);
+    let rehearse = dry_run.steps.iter().find(|step| step.name == "rehearse").unwrap();
+    assert_mentions(&rehearse.what, &["version 2", "version 1", "leader"]);
     let invalid = line.run(&[&request[..], &["--expect-difference", "replies"]].concat());
     assert!(
         invalid.code == 2 && invalid.err.contains("--expect-difference"),
@@ -293,14 +304,11 @@ async fn version_is_rehearsed_before_switch() {
     );
 
     // The new version charges a fee, which was not declared as an expected difference.
-    let stuck = while_transferring(&line, || line.fails(1, &request));
-    assert!(
-        stuck.contains("commands had different results in its rehearsal")
-            && stuck.contains("reply:transfer/fee: none → 1"),
-        "{stuck}"
-    );
-    let changes = line.ok(&["change", "list", "--json"]);
-    let id = json_of(changes.lines().last().unwrap_or_default())["id"].to_string();
+    let stuck = while_transferring(&line, || line.error(1, "change_stuck", &request));
+    assert_mentions(&stuck, &["reply:transfer/fee: none → 1"]);
+    let change = line.last_change();
+    assert_eq!(change.blockers[0].code, "approval_of_differences");
+    let id = change.id.to_string();
     let shown = line.ok(&["change", "show", &id]);
     assert!(
         shown.contains("rehearsal: ") && shown.contains("events:ledger.transfers/fee"),
@@ -311,11 +319,10 @@ async fn version_is_rehearsed_before_switch() {
     line.ok(&["change", "abort", &id]);
 
     let only = [&request[..], &["--only-rehearse"]].concat();
-    let tried = while_transferring(&line, || line.fails(5, &only));
-    assert!(
-        tried.contains("commands had different results; the version was not activated"),
-        "{tried}"
-    );
+    let tried = while_transferring(&line, || line.error(5, "warnings", &only));
+    assert_mentions(&tried, &["--expect-difference"]);
+    let change = line.last_change();
+    assert_eq!(change.stage, Stage::Aborted);
     assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 is still active");
 
     // Some expected differences are given with the plan. Others are declared, with conditions, in the manifest.
@@ -340,19 +347,21 @@ async fn version_is_rehearsed_before_switch() {
         "--expect-difference",
         "rows:accounts",
     ];
-    let dry_run = line.ok(&[&expecting[..], &["--dry-run"]].concat());
-    let compiled = "the condition of the expected difference events:ledger.transfers/fee compiles";
-    assert!(dry_run.contains(compiled), "{dry_run}");
-    let done = while_transferring(&line, || line.ok(&expecting));
+    let dry_run = line.dry_run(0, &expecting);
+    assert_check(&dry_run, "program", Verdict::Met, &["events:ledger.transfers/fee"]);
+    while_transferring(&line, || line.ok(&expecting));
+    let change = line.last_change();
+    assert_eq!((change.to, change.stage), (2, Stage::Switched));
+    let mut history = change.history.iter();
     assert!(
-        done.contains("rehearsed: 0 of ") && done.contains("ledger version 2 is active"),
-        "{done}"
+        history.any(|event| event.code == "rehearsed" && event.what.contains("0 of ")),
+        "{change:?}"
     );
     let shown = line.ok(&["app", "show", "ledger", "--json"]);
     assert!(shown.contains("has(\\\"old\\\") == false"), "{shown}");
     let invalid = with_differences("[[expected_differences]]\nat = \"replies\"");
     let refused = line.fails(6, &["app", "upgrade", "ledger", &invalid.path().display().to_string()]);
-    assert!(refused.contains("invalid expected difference \"replies\""), "{refused}");
+    assert_mentions(&refused, &["\"replies\""]);
     assert_eq!(transfer(&line, 1)["fee"], 1);
     cluster.stop().await;
 }
@@ -374,12 +383,12 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     ] {
         request.extend(["--expect-difference", expected]);
     }
-    let stuck = while_transferring(&line, || line.fails(1, &request));
-    assert!(
-        stuck.contains("only the new version failed; the first difference: failure:migration_failed: ")
-            && stuck.contains("could not be converted from shape 1 to shape 2: version 3 trapped on the row"),
-        "{stuck}"
+    let stuck = while_transferring(&line, || line.error(1, "change_stuck", &request));
+    assert_mentions(
+        &stuck,
+        &["failure:migration_failed: ", "shape 1", "shape 2", "version 3"],
     );
+    assert!(line.last_change().rehearsal.unwrap().trapped > 0);
     let last = |line: &CommandLine| {
         let changes = line.ok(&["change", "list", "--json"]);
         json_of(changes.lines().last().unwrap_or_default())
@@ -429,30 +438,30 @@ async fn rows_are_converted_after_finalize() {
     with_two_accounts(&line);
     let none = line.fails(1, &["app", "convert", "ledger", "--pause"]);
     assert!(none.contains("(no_conversion)") && none.contains("ledger"), "{none}");
-    let upgraded = line.ok(&[
+    line.ok(&[
         "app",
         "upgrade",
         "ledger",
         &app("ledger-2").display().to_string(),
         "--verify-data",
     ]);
+    let change = line.last_change();
+    let verified: Vec<_> = change.verified.iter().map(|it| (it.rows, it.failed)).collect();
+    assert_eq!(verified, [(2, 0)]);
     assert!(
-        upgraded.contains("verified 2 rows by converting them to the new shape and back, and 0 failed"),
-        "{upgraded}"
+        change.history.iter().any(|event| event.code == "rows_verified"),
+        "{change:?}"
     );
-    let changes = line.ok(&["change", "list", "--json"]);
-    let id = json_of(changes.lines().last().unwrap_or_default())["id"].to_string();
-    let shown = line.ok(&["change", "show", &id]);
-    assert!(
-        shown.contains("2 stored rows converted to the new shape and back"),
-        "{shown}"
+    let id = change.id.to_string();
+    assert_mentions(&line.ok(&["change", "show", &id]), &["2 stored rows"]);
+    assert_eq!(
+        line.ok(&["app", "convert", "ledger", "--json"]),
+        "",
+        "the conversion has not started"
     );
-    let waits = line.ok(&["app", "convert", "ledger"]);
-    assert!(
-        waits.starts_with(&format!(
-            "accounts: will be converted to shape 2 once change {id} is finalized"
-        )),
-        "{waits}"
+    assert_mentions(
+        &line.ok(&["app", "convert", "ledger"]),
+        &["accounts", "shape 2", &format!("change {id}")],
     );
     line.ok(&["change", "finalize", &id]);
     let conversion = loop {
@@ -467,11 +476,8 @@ async fn rows_are_converted_after_finalize() {
         "{conversion}"
     );
     let shown = line.ok(&["app", "convert", "ledger", "--rows-per-second", "500"]);
-    assert!(
-        shown.contains("accounts: to shape 2, done; 2 rows checked: 2 converted, 0 already had that shape")
-            && shown.contains("500 per second"),
-        "{shown}"
-    );
+    assert_mentions(&shown, &["accounts", "shape 2", "2 converted", "500"]);
+    assert_eq!(line.json(&["app", "convert", "ledger"])["rows_per_second"], 500);
     assert_eq!(account(&line, "alan")["last"], "Turing");
     cluster.stop().await;
 }

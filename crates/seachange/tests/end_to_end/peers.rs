@@ -54,7 +54,9 @@ async fn peer_port_accepts_only_matching_node_certificates() {
     assert!(error.contains("rejected the caller's certificate"), "{error}");
     let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
     assert!(
-        log.contains("is not marked as a node certificate") && log.contains("give each node a separate certificate"),
+        log.contains("seachange cert create-node")
+            && log.contains("--peer-names")
+            && log.contains("give each node a separate certificate"),
         "{log}"
     );
     assert_eq!(cluster.statuses().await[0].as_ref().unwrap().members.len(), 1);
@@ -94,8 +96,9 @@ async fn peer_names_restrict_node_certificates() {
     line.ok(&["tls", "require", "--dry-run"]);
     let plain = Http::new(environment::real::environment(), Options::new(cluster.addresses())).unwrap();
     plain.send(&HttpRequest::get("/healthz")).await.unwrap();
-    line.fails(
-        &["tls", "require", "--dry-run"],
-        "client 127.0.0.1 connected without TLS",
+    let refused = line.run(&["tls", "require", "--dry-run"]);
+    assert!(
+        refused.code == 6 && refused.err.contains("client 127.0.0.1"),
+        "{refused:?}"
     );
 }

@@ -1,6 +1,8 @@
 //! The CLI's reports for plans that are rejected, or whose outcome cannot be determined.
 
-use crate::binary::{CommandLine, app, cluster};
+use client::wire::Verdict;
+
+use crate::binary::{CommandLine, app, assert_check, assert_mentions, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unlinked_native_application_is_rejected() {
@@ -9,14 +11,16 @@ async fn unlinked_native_application_is_rejected() {
     let ledger = app("ledger-1").display().to_string();
     let install = ["app", "install", &ledger, "--native"];
     let node = cluster.nodes()[0].name();
-    let expected = format!("version 1 of ledger is not linked into the binary of {node}");
-    let dry_run = line.run(&[&install[..], &["--dry-run"]].concat());
-    assert_eq!(dry_run.code, 6, "{dry_run:?}");
-    assert!(dry_run.out.contains(&expected), "{dry_run:?}");
-    let refused = line.fails(6, &install);
-    assert!(refused.contains(&expected), "{refused}");
-    let changes = line.ok(&["change", "list"]);
-    assert!(changes.contains("There are no changes yet"), "{changes}");
+    let dry_run = line.dry_run(6, &install);
+    assert_check(
+        &dry_run,
+        "node",
+        Verdict::Refused,
+        &["version 1", "ledger", &format!("of {node}")],
+    );
+    let check = dry_run.checks.iter().find(|check| check.verdict == Verdict::Refused);
+    assert_mentions(&line.error(6, "blocked", &install), &[&check.unwrap().what]);
+    assert_eq!(line.ok(&["change", "list", "--json"]), "");
     cluster.stop().await;
 }
 
@@ -35,20 +39,16 @@ async fn lost_contact_reports_that_change_continues() {
         "1000",
         "--timeout",
         "1",
+        "--json",
     ];
     let mut upgrade = line.follow(&rehearsed);
-    upgrade.until("planned: ledger from version 1 to version 2");
+    let change = upgrade.json()["id"].to_string();
     cluster.kill(0).unwrap();
-    let left = upgrade.ended();
-    assert_eq!(left.code, 4, "{left:?}");
-    assert!(
-        left.err.contains("is planned, and continues") && !left.err.contains("nothing was done"),
-        "{left:?}"
-    );
-    let change = left.err.split("seachange change watch ").nth(1).unwrap().trim();
+    let left = upgrade.ended().error(4, "outcome_unknown");
+    assert_mentions(&left, &[&format!("seachange change watch {change}")]);
     cluster.restart(0).await.unwrap();
-    let shown = line.ok(&["change", "show", change]);
-    assert!(shown.contains("ledger version 1 to 2"), "{shown}");
+    let shown = line.json(&["change", "show", &change]);
+    assert_eq!([&shown["from"], &shown["to"]], [1, 2]);
     cluster.stop().await;
 }
 
@@ -58,16 +58,16 @@ async fn dry_run_without_quorum_exits_with_3() {
     let line = CommandLine::of(&cluster);
     cluster.kill(1).unwrap();
     let ledger = app("ledger-1").display().to_string();
-    let install = ["app", "install", &ledger, "--timeout", "1"];
+    let install = ["app", "install", &ledger, "--timeout", "1", "--json"];
     let dry_run_arguments = [&install[..], &["--dry-run"]].concat();
     let mut result = line.run(&dry_run_arguments);
     while result.code == 5 {
         // The leader heard from the follower a moment ago, so it may still respond.
         result = line.run(&dry_run_arguments);
     }
-    assert_eq!(result.code, 3, "{result:?}");
-    assert!(result.err.contains("the plan could not be checked"), "{result:?}");
-    let refused = line.fails(3, &install);
-    assert!(refused.contains("nothing was planned"), "{refused}");
+    // Both fail while they check the plan, so the outcome is known.
+    for result in [result, line.run(&install)] {
+        assert_mentions(&result.error(3, "unavailable"), &["seachange status"]);
+    }
     cluster.stop().await;
 }

@@ -10,6 +10,9 @@ use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, cluster};
 
+/// The remedy for clusters that forward to each other, which names neither of them.
+const SWITCH_EITHER: &str = "`seachange migrate switch --from OTHER` at the cluster";
+
 async fn health(cluster: &LocalCluster, environment: &Environment) -> Health {
     health_of(cluster.nodes()[0].http(), environment).await.unwrap()
 }
@@ -64,7 +67,7 @@ async fn clusters_that_forward_to_each_other_are_unready() {
     let ((blue, environment), (mut green, _)) = futures::join!(cluster(1), cluster(1));
     hand_over(&blue, &green, &environment).await;
     hand_over(&green, &blue, &environment).await;
-    await_unready(&blue, &environment, "forward requests to each other").await;
+    await_unready(&blue, &environment, SWITCH_EITHER).await;
     let doctor = CommandLine::of(&blue).run(&["doctor", "--between", "0"]);
     assert_eq!(doctor.code, 1, "{doctor:?}");
     green.kill(0).unwrap();
@@ -73,22 +76,29 @@ async fn clusters_that_forward_to_each_other_are_unready() {
         !health(&green, &environment).await.ok,
         "the node must be unready even before its first check"
     );
-    await_unready(&green, &environment, "forward requests to each other").await;
+    await_unready(&green, &environment, SWITCH_EITHER).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handover_without_takeover_makes_both_unready() {
     let (blue, green, environment) = migrating_pair().await;
     hand_over(&blue, &green, &environment).await;
+    let successor = admin_at(&green.addresses(), &environment)
+        .unwrap()
+        .status()
+        .await
+        .unwrap()
+        .cluster;
+    let remedy = format!("`seachange migrate switch --from OTHER` at cluster {successor}");
     for cluster in [&blue, &green] {
-        await_unready(cluster, &environment, "which has not taken over").await;
+        await_unready(cluster, &environment, &remedy).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarding_node_is_ready_while_successor_serves() {
     let (mut blue, mut green, environment) = migrating_pair().await;
-    let mut switch = CommandLine::of(&green).follow(&["migrate", "switch", "--from", blue.nodes()[0].http()]);
+    let switch = CommandLine::of(&green).follow(&["migrate", "switch", "--from", blue.nodes()[0].http(), "--json"]);
     let watched = timeout(&environment, Duration::from_secs(60), async {
         let admin = admin_at(&green.addresses(), &environment).unwrap();
         while admin.handover().await.unwrap().predecessors.is_empty() {
@@ -98,8 +108,11 @@ async fn forwarding_node_is_ready_while_successor_serves() {
         }
     });
     watched.await.unwrap();
-    switch.until("this cluster serves");
-    assert_eq!(switch.ended().code, 0);
+    let switched = switch.ended();
+    assert!(
+        switched.code == 0 && switched.json()["stage"] == "switched",
+        "{switched:?}"
+    );
     // After a restart, a ready node has certainly checked its successor.
     blue.kill(0).unwrap();
     blue.restart(0).await.unwrap();
@@ -111,5 +124,5 @@ async fn forwarding_node_is_ready_while_successor_serves() {
     ready.await.unwrap();
     CommandLine::of(&blue).ok(&["status", "--check"]);
     green.kill(0).unwrap();
-    await_unready(&blue, &environment, "the successor cluster at").await;
+    await_unready(&blue, &environment, "`seachange migrate reopen`").await;
 }

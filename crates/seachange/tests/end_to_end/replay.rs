@@ -8,7 +8,7 @@ use std::time::Duration;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{self, CommandLine, CommandOutput, app, cluster, program};
+use crate::binary::{self, CommandLine, CommandOutput, app, assert_mentions, cluster, program};
 
 fn objects(text: &str) -> Vec<Value> {
     text.lines()
@@ -95,11 +95,7 @@ async fn stopped_after(live: impl FnOnce(&CommandLine)) -> (LocalCluster, Comman
     let line = CommandLine::of(&cluster);
     live(&line);
     let data = cluster.nodes()[0].data();
-    let running = line.run(&["replay", "--data", &data.display().to_string()]);
-    assert!(
-        running.code == 1 && running.err.contains("belongs to a running node") && running.err.contains("copy"),
-        "{running:?}"
-    );
+    line.error(1, "data_in_use", &["replay", "--data", &data.display().to_string()]);
     assert!(cluster.stop_node(0).await.unwrap().success());
     let directory = tempfile::tempdir().unwrap();
     copy(&data, directory.path());
@@ -164,11 +160,9 @@ async fn replay_verifies_digests_and_shows_past_state() {
 
     // Entries outside the log, and invalid combinations of flags.
     let past_end = (end["index"].as_u64().unwrap() + 1000).to_string();
-    assert!(
-        replays
-            .fails(1, &["--to-index", &past_end])
-            .contains("not known to be committed")
-    );
+    replays
+        .run(&["--to-index", &past_end, "--json"])
+        .error(1, "not_committed");
     assert!(
         replays
             .fails(1, &["--at-index", &last, "--table", "ledger/no"])
@@ -179,10 +173,10 @@ async fn replay_verifies_digests_and_shows_past_state() {
     replays.fails(2, &["--from-index", "0"]);
     replays.fails(2, &["--table", "ledger/accounts"]);
     let elsewhere = tempfile::tempdir().unwrap();
-    let nothing = line.run(&["replay", "--data", &elsewhere.path().display().to_string()]);
-    assert!(
-        nothing.code == 1 && nothing.err.contains("neither a node's data directory"),
-        "{nothing:?}"
+    line.error(
+        1,
+        "no_node",
+        &["replay", "--data", &elsewhere.path().display().to_string()],
     );
     assert_eq!(files(elsewhere.path()).len(), 0);
     assert!(
@@ -227,17 +221,10 @@ async fn candidate_version_is_compared_on_past_commands() {
 
     let text = replays.run(&["--at-index", &at, "--use", &package]);
     assert_eq!(text.code, 0, "{text:?}");
-    assert!(
-        text.out.contains("compared 3 commands: 3 replies would differ"),
-        "{}",
-        text.out
-    );
+    assert_mentions(&text.out, &["3 commands", "3 replies"]);
     let old = app("ledger-1").display().to_string();
-    let warned = replays.run(&["--at-index", &at, "--use", &old]);
-    assert!(
-        warned.code == 0 && warned.err.contains("would be rejected (version_not_newer)"),
-        "{warned:?}"
-    );
+    let warned = replays.json(&["--at-index", &at, "--use", &old]);
+    assert_eq!(of(&warned, "upgrade_refused")[0]["code"], "version_not_newer");
     let upgraded = of(&all, "first_command")[1]["index"].to_string();
     // Simulate a revert at that entry. Version 2 is available to convert its rows back to the old shape.
     let back = replays.json(&["--at-index", &upgraded, "--use", &old, "--diff"]);
@@ -282,7 +269,7 @@ async fn unreadable_row_counts_as_difference() {
         .expect("ada's row differs");
     assert_eq!(ada["was"]["code"], "migration_failed", "{ada}");
     let detail = ada["was"]["detail"].as_str().unwrap();
-    assert!(detail.contains("version 3 trapped on the row"), "{ada}");
+    assert_mentions(detail, &["version 3", "trapped"]);
     assert_eq!(ada["would_be"]["document"]["balance"]["amount"], 986, "two fees");
     assert_eq!(of(&compared, "compared").len(), 1, "{compared:#?}");
     let text = replays.run(&["--at-index", &opened, "--use", &package, "--diff"]);
@@ -314,13 +301,9 @@ async fn recording_is_tested_without_cluster() {
     cluster.stop().await;
 
     let packages = ["ledger-1", "ledger-2", "flights-1"].map(|name| app(name).display().to_string());
-    let same = line.run(&["app", "test", &packages[0], &file]);
-    assert_eq!(same.code, 0, "{same:?}");
-    assert!(
-        same.out.contains("compared 3 commands: 0 replies would differ"),
-        "{}",
-        same.out
-    );
+    let same = objects(&line.ok(&["app", "test", &packages[0], &file, "--json"]));
+    let compared = of(&same, "compared")[0];
+    assert_eq!([&compared["commands"], &compared["answers_different"]], [3, 0]);
     let other = line.run(&["app", "test", &packages[1], &file, "--json"]);
     assert!(other.code == 1 && other.err.contains("recording_differs"), "{other:?}");
     let differences = objects(&other.out);
@@ -350,8 +333,8 @@ async fn recording_is_tested_without_cluster() {
          [[expected_differences]]\nat = \"rows:accounts\"\n",
     );
     assert_eq!(all.code, 0, "{all:?}");
-    let foreign = line.fails(1, &["app", "test", &packages[2], &file]);
-    assert!(foreign.contains("a version of flights"), "{foreign}");
+    let foreign = line.error(1, "version_refused", &["app", "test", &packages[2], &file]);
+    assert_mentions(&foreign, &["flights", "ledger"]);
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[40] ^= 1;
     std::fs::write(&file, bytes).unwrap();
@@ -381,10 +364,7 @@ async fn removal_is_reported_and_shown_in_replay() {
             &["send", "ledger", "open", "{}"],
         ] {
             let error = line.fails(1, request);
-            assert!(
-                error.contains("was removed by entry") && error.contains("(moved)") && error.contains("reinstall it"),
-                "{request:?}: {error}"
-            );
+            assert_mentions(&error, &["(unknown_application)", "(moved)", "entry "]);
             assert!(error.contains("(unknown_application)"), "{request:?}: {error}");
         }
         assert!(
@@ -428,10 +408,7 @@ async fn removal_is_reported_and_shown_in_replay() {
     );
     assert_eq!(failed["code"], "unknown_application");
     let text = replays.run(&[]).out;
-    assert!(
-        text.contains(": ledger: [version 1 → none] removed: ") && text.contains("first failure: entry "),
-        "{text}"
-    );
+    assert_mentions(&text, &["[version 1 → none]", &format!("entry {}", failed["index"])]);
     cluster.stop().await;
 }
 
@@ -487,19 +464,18 @@ async fn running_follower_is_copied_and_replayed() {
     let keep = retained.display().to_string();
     let text = replay(&["--from", &url, "--keep", &keep]);
     assert!(text.code == 0 && text.out.contains(&keep), "{text:?}");
-    assert!(
-        text.out.contains("reported by the node when it was copied: equal"),
-        "{text:?}"
-    );
+
     let again = replay(&["--from", &url, "--keep", &keep]);
-    assert!(again.code == 1 && again.err.contains("is not empty"), "{again:?}");
+    assert!(again.code == 1 && again.err.contains(&keep), "{again:?}");
     cluster.stop().await;
     let offline = replay(&["--data", &keep, "--json"]);
     assert_eq!(offline.code, 0, "{offline:?}");
     let offline = objects(&offline.out);
     assert_eq!(of(&offline, "end")[0]["digests_unequal"], 0);
     assert!(
-        of(&offline, "digest").iter().any(|it| it["witness"] == "asked"),
+        of(&offline, "digest")
+            .iter()
+            .any(|it| it["witness"] == "asked" && it["equal"] == true),
         "{offline:#?}"
     );
     let log = std::path::Path::new(&keep).join("log/00000000000000000001.log");
@@ -507,15 +483,8 @@ async fn running_follower_is_copied_and_replayed() {
     let mut damaged = whole.clone();
     damaged[5000] ^= 1;
     std::fs::write(&log, damaged).unwrap();
-    let error = replay(&["--data", &keep]);
-    assert!(
-        error.code == 1 && error.err.contains(&log.display().to_string()),
-        "{error:?}"
-    );
-    assert!(
-        error.err.contains("is damaged at byte ") && error.err.contains("copy again with seachange replay --from"),
-        "{error:?}"
-    );
+    let error = replay(&["--data", &keep, "--json"]).error(1, "unreadable");
+    assert_mentions(&error, &[&log.display().to_string(), "seachange replay --from"]);
     std::fs::write(&log, whole).unwrap();
     let served = Command::new(program())
         .args([
@@ -533,10 +502,9 @@ async fn running_follower_is_copied_and_replayed() {
     assert!(!served.status.success() && error.contains("cannot serve"), "{error}");
 
     // The node is no longer running.
-    let gone = replay(&["--from", &url, "--json"]);
-    assert!(
-        gone.code == 3 && gone.err.contains("Specify the HTTP address"),
-        "{gone:?}"
+    assert_mentions(
+        &replay(&["--from", &url, "--json"]).error(3, "unavailable"),
+        &[&address],
     );
     assert_eq!(entry_count(&scratch), 0, "a failed copy must be removed");
 }
@@ -551,19 +519,21 @@ async fn failed_copy_is_reported_and_cleaned_up() {
     let other = admin.begin_copy().await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let keep = directory.path().join("kept").display().to_string();
-    let refused = line.run(&["replay", "--from", &address, "--keep", &keep, "--json"]);
-    assert!(
-        refused.code == 1 && refused.err.contains("copy_under_way"),
-        "{refused:?}"
-    );
-    assert!(refused.err.contains("Copy from another member"), "{refused:?}");
+    line.error(1, "copy_under_way", &["replay", "--from", &address, "--keep", &keep]);
     assert_eq!(entry_count(directory.path().join("kept").as_path()), 0);
     admin.end_copy(&other.copy).await.unwrap();
     line.ok(&["replay", "--from", &address, "--keep", &keep]);
 
-    let past_end = line.fails(1, &["replay", "--from", &address, "--to-index", "100000"]);
-    assert!(past_end.contains("not known to be committed"), "{past_end}");
-    for (wrong, code) in [("http://127.0.0.1:1", 3), ("https://127.0.0.1:1", 2), ("127.0.0.1", 2)] {
+    line.error(
+        1,
+        "not_committed",
+        &["replay", "--from", &address, "--to-index", "100000"],
+    );
+    // A socket that is bound but does not listen refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let [http, https] = ["http", "https"].map(|scheme| format!("{scheme}://{}", socket.local_addr().unwrap()));
+    for (wrong, code) in [(&*http, 3), (&*https, 2), ("127.0.0.1", 2)] {
         assert_eq!(line.run(&["replay", "--from", wrong]).code, code, "{wrong}");
     }
     for wrong in [

@@ -23,7 +23,7 @@ async fn grants_are_enforced_and_audited() {
     let at = cluster.nodes()[0].http().to_owned();
     anonymous.fails(
         &["access", "bootstrap", "--data", data.as_str(), "--at", at.as_str()],
-        "an administrator already exists",
+        "seachange access recover",
     );
     admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
     admin.ok(&[
@@ -50,11 +50,8 @@ async fn grants_are_enforced_and_audited() {
     assert!(ada.ok(&["get", "ledger", "accounts", "ada"]).contains("Ada"));
     ada.fails(&["send", "ledger", "transfer", "{}"], "permission_denied");
     ada.fails(&["settings", "set", "scan-seconds", "60"], "permission_denied");
-    assert!(
-        admin
-            .ok(&["role", "check", "ada", "send", "ledger", "open", "--group", "ops"])
-            .starts_with("yes: role clerk")
-    );
+    let check = admin.json(&["role", "check", "ada", "send", "ledger", "open", "--group", "ops"]);
+    assert!(check["allowed"] == true && check["role"] == "clerk", "{check}");
 
     let token = admin.ok(&["token", "create", "bob", "--role", "client", "--expires", "1d"]);
     let bob = AuthenticatedCli::new(
@@ -152,9 +149,10 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     let cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
     let line = AuthenticatedCli::new(&cluster, &[("--ca", &ca)]);
-    assert!(
-        line.ok(&["tls", "require", "--dry-run"])
-            .contains("are ready for TLS to be required")
+    assert_eq!(
+        line.ok(&["tls", "require", "--dry-run", "--json"]),
+        "[]",
+        "there are no blockers"
     );
     assert!(line.ok(&["tls", "require", "--finalize"]).contains("only TLS"));
     let plain = CommandLine::of(&cluster);
@@ -259,10 +257,9 @@ async fn jwt_contexts_and_access_recovery_work() {
     let jwt = jsonwebtoken::encode(&head, &claims, &signs).unwrap();
     let (ca, token) = (certificates.path("ca.crt"), certificates.file("jwt", &jwt));
     let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
-    assert!(
-        eve.ok(&["access", "show"])
-            .starts_with("You are eve@id.example, a member of audit.")
-    );
+    let access = eve.json(&["access", "show"]);
+    assert_eq!(access["you"], "eve@id.example");
+    assert_eq!(access["groups"], serde_json::json!(["audit"]));
     eve.fails(&["settings", "set", "scan-seconds", "60"], "permission_denied");
 
     let home = tempfile::tempdir().unwrap();
@@ -306,10 +303,12 @@ async fn jwt_contexts_and_access_recovery_work() {
     let recovers = |node: usize| {
         let node = &cluster.nodes()[node];
         let data = node.data().display().to_string();
-        anonymous.ok(&["access", "recover", "--data", &data, "--at", node.http()])
+        let recovery = anonymous.json(&["access", "recover", "--data", &data, "--at", node.http()]);
+        assert_eq!(recovery["needed"], 2, "{recovery}");
+        (recovery["said"].as_u64(), recovery["recovered"].as_bool())
     };
-    assert!(recovers(0).starts_with("1 of the 2 required voters"));
-    assert!(recovers(2).starts_with("a majority of the voters has confirmed"));
+    assert_eq!(recovers(0), (Some(1), Some(false)));
+    assert_eq!(recovers(2), (Some(2), Some(true)));
     let next = certificates.administrator(&cluster, 1, "next");
     next.ok(&["token", "list"]);
 }

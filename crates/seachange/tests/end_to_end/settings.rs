@@ -6,23 +6,32 @@ use crate::binary::{CommandLine, cluster};
 async fn setting_applies_until_unset() {
     let (mut cluster, _) = cluster(3).await;
     let line = CommandLine::of(&cluster);
-    assert!(line.ok(&["settings", "list"]).contains("by each node's flag"));
-    assert!(
-        line.ok(&["settings", "set", "stream_retain_hours", "30d"])
-            .contains("720 on every node")
+    let setting = |name: &str| {
+        let list = line.json(&["settings", "list"]);
+        list["settings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|setting| setting["name"] == name)
+            .expect(name)
+            .clone()
+    };
+    assert!(setting("stream-retain-hours")["value"].is_null());
+    assert_eq!(
+        line.json(&["settings", "set", "stream_retain_hours", "30d"])["value"],
+        720
     );
     cluster.kill(1).unwrap();
     cluster.restart(1).await.unwrap();
     let node = CommandLine::at(cluster.nodes()[1].http().to_owned());
     assert!(node.ok(&["settings", "list"]).contains("720"));
+    let too_low = line.fails(1, &["settings", "set", "scan-seconds", "0"]);
     assert!(
-        line.fails(1, &["settings", "set", "scan-seconds", "0"])
-            .contains("must be between 1 and")
+        too_low.contains(&format!("1 and {}", setting("scan-seconds")["max"])),
+        "{too_low}"
     );
-    assert!(
-        line.fails(2, &["settings", "set", "scan-minutes", "5"])
-            .contains("not a cluster-wide setting")
-    );
+    let unknown = line.fails(2, &["settings", "set", "scan-minutes", "5"]);
+    assert!(unknown.contains("scan-minutes"), "{unknown}");
     line.ok(&["settings", "unset", "stream-retain-hours"]);
     assert!(!node.ok(&["settings", "list"]).contains("720"));
     cluster.stop().await;

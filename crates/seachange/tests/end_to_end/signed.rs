@@ -121,6 +121,10 @@ impl AuthenticatedCli {
         result.out.trim_end().to_owned()
     }
 
+    pub fn json(&self, arguments: &[&str]) -> serde_json::Value {
+        self.line.json(&[arguments, &self.flags()].concat())
+    }
+
     pub fn fails(&self, arguments: &[&str], expected: &str) {
         let result = self.run(arguments);
         assert!(

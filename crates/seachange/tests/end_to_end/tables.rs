@@ -1,8 +1,9 @@
 //! Table features: indexes over existing rows, moves, blobs and feeds.
 
+use client::wire::Verdict;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, app, cluster};
+use crate::binary::{CommandLine, app, assert_check, assert_mentions, cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_index_covers_existing_rows() {
@@ -19,10 +20,7 @@ async fn new_index_covers_existing_rows() {
         line.ok(&["send", "ledger", "open", &open]);
     }
     let unindexed = line.fails(1, &["scan", "ledger", "accounts", "--index", "owner"]);
-    assert!(
-        unindexed.contains("unknown_index") && unindexed.contains("it has no indexes"),
-        "{unindexed}"
-    );
+    assert_mentions(&unindexed, &["(unknown_index)", "\"accounts\"", "\"owner\""]);
 
     let package = |version: u32, indexes: &str| {
         package("ledger-1", "ledger.wasm", |manifest| {
@@ -85,11 +83,8 @@ async fn field_move_and_revert_preserve_writes() {
     ]);
     line.ok(&["send", "resources", "import", &import.to_string()]);
     let next = app("resources-2").display().to_string();
-    let ahead = line.ok(&["app", "upgrade", "resources", &next, "--dry-run"]);
-    assert!(
-        ahead.contains("4 rows will be written to new tables, which takes 1 s at 10000 rows per second"),
-        "{ahead}"
-    );
+    let ahead = line.dry_run(0, &["app", "upgrade", "resources", &next]);
+    assert_check(&ahead, "moves", Verdict::Met, &["4 rows", " 1 s", "10000"]);
     line.ok(&["app", "upgrade", "resources", &next]);
     let find = r#"{"id":"db"}"#;
     assert_eq!(
@@ -106,11 +101,15 @@ async fn field_move_and_revert_preserve_writes() {
         line.ok(&["get", "resources", "properties", "db"]),
         r#"{"properties":{"size":"large"}}"#
     );
-    let shown = line.ok(&["app", "convert", "resources"]);
-    assert!(
-        shown.contains("resources to properties: moving rows, done; writes are copied back"),
-        "{shown}"
-    );
+    assert_mentions(&line.ok(&["app", "convert", "resources"]), &["resources to properties"]);
+    let shown = line.json(&["app", "show", "resources"]);
+    let moved = shown["moves"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|moved| moved["to"] == "properties")
+        .unwrap();
+    assert!(moved["switched"] == true && moved["done_ms"].is_u64(), "{moved}");
     let changes = line.ok(&["change", "list", "--json"]);
     let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
     line.ok(&["change", "revert", &change["id"].to_string()]);
@@ -205,12 +204,17 @@ async fn rekeying_works_unless_keys_collide() {
     let by_owner = by_owner.path().display().to_string();
     let one_way = line.fails(6, &["app", "upgrade", "ledger", &by_owner]);
     assert!(one_way.contains("add `back_key`"), "{one_way}");
-    let clash = line.fails(1, &["app", "upgrade", "ledger", &by_owner, "--finalize"]);
-    let equal = "1 row has the same target key as another row (\"c\" conflicts with \"a\")";
-    assert!(clash.contains(equal), "{clash}");
-    let changes = line.ok(&["change", "list", "--json"]);
-    let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
-    line.ok(&["change", "abort", &change["id"].to_string()]);
+    let clash = line.error(
+        1,
+        "change_stuck",
+        &["app", "upgrade", "ledger", &by_owner, "--finalize"],
+    );
+    assert_mentions(&clash, &["\"c\"", "\"a\""]);
+    let moved = &line.json(&["app", "show", "ledger"])["moves"][0];
+    assert_eq!([&moved["clashes"], &moved["failed"]], [1, 0]);
+    let change = line.last_change();
+    assert_eq!(change.blockers[0].code, "unfit_rows");
+    line.ok(&["change", "abort", &change.id.to_string()]);
 
     let prefixed = moved(3, "key = '\"eu/\" + .key'\nback_key = '.key | ltrimstr(\"eu/\")'\n");
     line.ok(&["app", "upgrade", "ledger", &prefixed.path().display().to_string()]);

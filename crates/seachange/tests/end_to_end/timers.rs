@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use client::wire::Code;
+use client::wire::{Code, Verdict};
 use client::{Admin, Client, HttpRequest, Options};
 use environment::Environment;
 use serde_json::json;
 
-use crate::binary::{CommandLine, cluster};
+use crate::binary::{CommandLine, assert_check, cluster};
 use crate::served::json_of;
 
 /// A version of the application in `formats/alarm`. Command `set` stores its payload as a timer, under the digit of its
@@ -54,8 +54,21 @@ async fn until(line: &CommandLine, environment: &Environment, arguments: &[&str]
 async fn failed_timers_are_listed_retried_and_cancelled() {
     let (cluster, environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
-    let installed = line.run(&["app", "install", Alarm::new(1, "").path()]);
-    assert!(installed.err.contains("warning: timers for set"), "{installed:?}");
+    let alarm = Alarm::new(1, "");
+    let install = ["app", "install", alarm.path()];
+    // An installation prints the dry run's warning about timers without a payload version.
+    let dry_run = line.dry_run(5, &install);
+    let warning = dry_run
+        .checks
+        .iter()
+        .find(|check| check.name == "timer_versions")
+        .unwrap();
+    assert!(
+        warning.verdict == Verdict::Warning && warning.what.contains("set"),
+        "{warning:?}"
+    );
+    let installed = line.run(&install);
+    assert!(installed.err.contains(&warning.what), "{installed:?}");
     schedule(&line, "1", 1, "ring");
     schedule(&line, "2", 1, "ring");
     let failed = ["app", "timers", "failed", "alarm", "--json"];
@@ -122,17 +135,11 @@ async fn internal_command_runs_only_from_timers() {
     );
     assert!(line.ok(&["app", "show", "alarm", "--usage"]).contains("pending timers"));
     let next = Alarm::new(2, "");
-    let dry_run = line.run(&[
-        "app",
-        "upgrade",
-        "alarm",
-        next.path(),
-        "--dry-run",
-        "--allow-breaking",
-        "unused",
-    ]);
-    let warning = "version 2 of command ring is dropped, but has pending timers: 1";
-    assert!(dry_run.code == 5 && dry_run.out.contains(warning), "{dry_run:?}");
+    let dry_run = line.dry_run(
+        5,
+        &["app", "upgrade", "alarm", next.path(), "--allow-breaking", "unused"],
+    );
+    assert_check(&dry_run, "timers", Verdict::Warning, &["version 2", "ring", ": 1"]);
 }
 
 const FAILED: [&str; 5] = ["app", "timers", "failed", "alarm", "--json"];
@@ -154,7 +161,7 @@ async fn failed_timer_fails_status_but_not_roll() {
     assert!(roll.code == 0 && !format!("{roll:?}").contains("timer"), "{roll:?}");
 
     line.ok(&["app", "timers", "cancel", "alarm", "1"]);
-    assert!(line.ok(&["status", "--check"]).ends_with("The cluster is healthy."));
+    assert_eq!(line.json(&["status", "--check"])["ok"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]

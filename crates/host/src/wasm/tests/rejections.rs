@@ -3,6 +3,7 @@
 use machine::{Code, Digest, MeterNumber, Version};
 
 use super::{Ready, code, guest, guest_with, manifest};
+use crate::error::ModuleError;
 use crate::{PrepareError, Registry};
 
 fn refused(text: &str) -> PrepareError {
@@ -20,9 +21,10 @@ fn module_must_match_digest() {
     let refused = registry
         .prepare(&manifest("a"), &other, Some(&bytes))
         .expect_err("refused");
-    assert_eq!(refused.code(), "module_digest_mismatch");
+    assert!(matches!(refused, PrepareError::DigestMismatch { .. }), "{refused:?}");
     let refused = registry.prepare(&manifest("a"), &other, None).expect_err("refused");
-    assert_eq!((refused.code(), refused.is_local()), ("module_missing", true));
+    assert!(matches!(refused, PrepareError::ModuleMissing { .. }), "{refused:?}");
+    assert!(refused.is_local());
     assert!(!registry.is_ready(&other, &manifest("a")));
 }
 
@@ -37,28 +39,35 @@ fn unknown_meter_is_rejected() {
     let refused = registry
         .prepare(&manifest("a"), &code, Some(&bytes))
         .expect_err("refused");
-    assert_eq!((refused.code(), refused.is_local()), ("meter_unknown", true));
+    assert_eq!(
+        refused,
+        PrepareError::UnknownMeter {
+            required: MeterNumber(99)
+        }
+    );
+    assert!(refused.is_local());
 }
 
 #[test]
 fn module_must_conform_to_abi() {
     let registry = Registry::new(Vec::new());
-    let check = |bytes: &[u8]| registry.check(bytes).map_err(|error| error.code());
+    let check = |bytes: &[u8]| match registry.check(bytes) {
+        Err(PrepareError::Module(error)) => error,
+        other => panic!("{other:?}"),
+    };
     let text = |text: &str| wat::parse_str(text).expect("valid WAT");
-    assert_eq!(check(b"hello"), Err("module_not_wasm"));
-    assert_eq!(check(&text("(module)")), Err("module_memory_not_exported"));
-    assert_eq!(
-        check(&text(r#"(module (memory (export "memory") 1))"#)),
-        Err("module_export_missing")
-    );
+    assert_eq!(check(b"hello"), ModuleError::NotWasm);
+    assert_eq!(check(&text("(module)")), ModuleError::MemoryNotExported);
+    let only_memory = text(r#"(module (memory (export "memory") 1))"#);
+    assert!(matches!(check(&only_memory), ModuleError::ExportMissing { .. }));
     let wasi = guest("(i64.const 0)").replacen("\"app_1\" \"get\"", "\"wasi_snapshot_preview1\" \"fd_write\"", 1);
-    assert_eq!(check(&text(&wasi)), Err("module_import_not_allowed"));
+    assert!(matches!(check(&text(&wasi)), ModuleError::ImportNotAllowed { .. }));
     let typed = guest("(i64.const 0)").replacen("(result i64)))", "(result i32)))", 1);
-    assert_eq!(check(&text(&typed)), Err("module_import_type"));
+    assert!(matches!(check(&text(&typed)), ModuleError::ImportType { .. }));
     let float =
         guest("(i64.const 0)").replace(r#"(export "query") (param i32 i32)"#, r#"(export "query") (param i32)"#);
-    assert_eq!(check(&text(&float)), Err("module_export_type"));
-    assert_eq!(check(&text(&guest("(i64.const 0)"))), Ok(()));
+    assert!(matches!(check(&text(&float)), ModuleError::ExportType { .. }));
+    assert_eq!(registry.check(&text(&guest("(i64.const 0)"))), Ok(()));
     assert!(!registry.check(b"hello").expect_err("refused").is_local());
 }
 
@@ -89,8 +98,10 @@ fn self_test_failure_rejects_module() {
         ),
     ] {
         let refused = refused(&guest_with("(i64.const 0)", fields));
-        assert_eq!(refused.code(), "module_self_test_failed");
-        assert!(refused.to_string().contains(message), "{refused}");
+        assert!(
+            matches!(&refused, PrepareError::SelfTest(reason) if reason.contains(message)),
+            "{refused:?}"
+        );
     }
     let far = guest("(i64.const 0)").replace("(result i32) (i32.const 1024))", "(result i32) (i32.const 131000))");
     assert!(refused(&far).to_string().contains("buffer gave a place outside"));

@@ -46,13 +46,16 @@ async fn level_rises_from_1_to_3() {
 
     let changes = line.ok(&["change", "list", "--json", "--all"]);
     let raises = changes.lines().map(json_of).filter(|change| change["kind"] == "level");
-    let raises: Vec<String> = raises
-        .map(|raise| line.ok(&["change", "show", &raise["id"].to_string()]))
-        .collect();
+    let raises: Vec<_> = raises.collect();
     assert_eq!(raises.len(), 2, "{changes}");
-    assert!(raises[0].contains("level from 1 to 2, finalized"), "{raises:?}");
-    assert!(raises[1].contains("level from 2 to 3, finalized"), "{raises:?}");
-    assert!(line.ok(&["change", "list"]).contains("the cluster's level from 1 to 2"));
+    for (raise, levels) in raises.iter().zip(["1 to 2", "2 to 3"]) {
+        assert_eq!(raise["stage"], "finalized", "{raise}");
+        assert!(
+            line.ok(&["change", "show", &raise["id"].to_string()]).contains(levels),
+            "{raise}"
+        );
+        assert!(line.ok(&["change", "list"]).contains(levels), "{raise}");
+    }
     let of_applications = line.ok(&["change", "list", "--json"]);
     assert!(!of_applications.contains("level"), "{of_applications}");
     // A replay applies each entry at the level that was active at that entry.

@@ -102,7 +102,7 @@ async fn failed_timers_block_takeover_by_0_2_0() {
 
     let switch = ["migrate", "switch", "--from", from];
     let refusal = target.fails(1, &switch);
-    assert!(refusal.contains("failed timers of alarm"), "{refusal}");
+    assert!(refusal.contains("seachange app timers failed alarm"), "{refusal}");
     source.ok(&["app", "timers", "cancel", "alarm", "1"]);
     target.ok(&switch);
     green.stop().await;

@@ -30,7 +30,7 @@ async fn dropped_collection_blocks_the_switch() {
     old.send(&drop_books).await.unwrap();
     let switch = ["migrate", "switch", "--from", from];
     let refusal = line.fails(1, &switch);
-    assert!(refusal.contains("books was dropped"), "{refusal}");
+    assert!(refusal.contains("DELETE /v1/collections/books"), "{refusal}");
 
     new.send(&drop_books).await.unwrap();
     line.ok(&switch);
@@ -64,7 +64,10 @@ async fn different_rules_block_the_switch() {
     ] {
         put(&old, "books", rules.clone()).await.unwrap();
         let refusal = line.fails(1, &switch);
-        assert!(refusal.contains("rules of collection books"), "{rules}: {refusal}");
+        assert!(
+            refusal.contains("collection books") && refusal.contains("--no-events"),
+            "{rules}: {refusal}"
+        );
         put(&new, "books", rules).await.unwrap();
     }
     line.ok(&switch);
@@ -88,5 +91,6 @@ async fn pending_upgrade_blocks_the_switch() {
     }
     upgrade.kill();
     let refusal = here.fails(1, &["migrate", "switch", "--from", from]);
-    assert!(refusal.contains("in progress at the source"), "{refusal}");
+    let running = format!("change {} of ledger", there.last_change().id);
+    assert!(refusal.contains(&running), "{refusal}");
 }

@@ -120,6 +120,14 @@ fn balance(line: &CommandLine, of: &str) -> u64 {
     row["document"]["balance"].as_u64().unwrap()
 }
 
+/// Asserts that the cluster of `line` forwards its clients to `successor`.
+#[track_caller]
+fn assert_served_by(line: &CommandLine, successor: &LocalCluster) {
+    let status = line.json(&["status"]);
+    let address = status["served_at"][0].as_str().unwrap_or_default().to_owned();
+    assert!(successor.addresses().contains(&address), "{status}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_and_revert_fail_no_request() {
     let (blue, green, environment) = ledgers(3, 3).await;
@@ -139,14 +147,16 @@ async fn takeover_and_revert_fail_no_request() {
     at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
     load.wait_for(100, &environment).await;
 
-    let switched = at_green.ok(&["migrate", "switch", "--from", &from]);
-    assert!(switched.contains("this cluster serves"), "{switched}");
+    assert_eq!(
+        at_green.json(&["migrate", "switch", "--from", &from])["stage"],
+        "switched"
+    );
     load.wait_for(100, &environment).await;
     let position = at_blue.ok(&["consumer", "show", "ledger.transfers", "audit", "--json"]);
     assert!(position.contains("\"offset\":50"), "{position}");
 
-    let reverted = at_green.ok(&["migrate", "revert"]);
-    assert!(reverted.contains("this cluster serves"), "{reverted}");
+    at_green.ok(&["migrate", "revert"]);
+    assert_served_by(&at_green, &blue);
     load.wait_for(100, &environment).await;
     via_gateway.wait_for(100, &environment).await;
     let done = load.stop(&environment).await + via_gateway.stop(&environment).await;
@@ -219,13 +229,17 @@ async fn new_collections_are_migrated_in_both_directions() {
     let by_title = ["scan", "documents", "books", "--index", "title", "--equals", "Dune"];
     assert!(at_green.ok(&by_title).starts_with("dune\t"));
     assert!(at_green.ok(&["get", "documents", "covers", "dune"]).contains("Dune"));
-    assert!(at_blue.ok(&["status"]).contains("Another cluster has taken over"));
+    assert_served_by(&at_blue, &green);
 
     put(&new, "notes/documents/first", json!({"text": "made there"}))
         .await
         .unwrap();
     let responses = at_blue.fails(1, &["migrate", "reopen"]);
-    assert!(responses.contains("is reachable at"), "{responses}");
+    assert!(
+        responses.contains("seachange migrate revert")
+            && green.addresses().iter().any(|address| responses.contains(address)),
+        "{responses}"
+    );
     at_green.ok(&["migrate", "revert"]);
     let note = at_blue.ok(&["get", "documents", "notes", "first", "--here"]);
     assert!(note.contains("made there"), "{note}");
@@ -259,7 +273,7 @@ async fn recovered_survivor_learns_of_missed_takeover() {
     blue.restart(2).await.unwrap();
     at_blue.ok(&["send", "ledger", "transfer", TRANSFER]);
     assert_eq!(balance(&at_green, "alan"), BALANCE + 1);
-    assert!(at_blue.ok(&["status"]).contains("Another cluster has taken over"));
+    assert_served_by(&at_blue, &green);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -278,8 +292,8 @@ async fn backup_before_takeover_needs_forced_reopen() {
     at_green.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
     let restored = NodeProcess::start(&position.path().join("restored"), "r", None);
     let line = CommandLine::at(restored.http().to_owned());
-    let wrong = line.fails(1, &["status", "--check"]);
-    assert!(wrong.contains("another cluster may have taken over"), "{wrong}");
+    let wrong = line.error(1, "not_well", &["status", "--check"]);
+    assert!(wrong.contains("seachange migrate reopen --force"), "{wrong}");
     let row = ["get", "ledger", "accounts", "alan"];
     let stale = line.ok(&[&row[..], &["--stale"]].concat());
     assert!(stale.contains("1000000"), "from before the switch: {stale}");

@@ -182,10 +182,12 @@ async fn newer_format_and_foreign_log_are_reported() {
         },
     ] {
         let error = Log::open(&disk.environment(), Path::new(DIRECTORY), identity, OPTIONS).unwrap_err();
-        assert!(matches!(error, Error::Format(format::Error::Foreign { .. })), "{error}");
+        let Error::Format(format::Error::Foreign { found, .. }) = &error else {
+            panic!("{error}")
+        };
         assert!(
-            error.to_string().contains("node 3 of cluster 000000000000feed"),
-            "{error}"
+            found.contains("node 3") && found.contains("000000000000feed"),
+            "{found}"
         );
     }
 }

@@ -371,12 +371,14 @@ async fn writes_are_rejected_after_first_failure() {
     let log = open(&disk).log;
     append(&log, records(1..=2, 1)).await.unwrap();
     disk.set_broken(true);
-    assert!(append(&log, records(3..=3, 1)).await.is_err());
+    let first = append(&log, records(3..=3, 1)).await.unwrap_err();
     disk.set_broken(false);
     let current = segment::path(Path::new(DIRECTORY), 1);
     let before = disk.syncs(&current);
     let error = append(&log, records(4..=4, 1)).await.unwrap_err();
-    assert!(error.to_string().contains("an earlier write failed"), "{error}");
+    // The disk works again, so its error can only be the remembered one.
+    assert_eq!(error.kind(), first.kind());
+    assert!(error.to_string().contains("the disk is broken"), "{error}");
     assert!(truncate(&log, Some(1)).await.is_err());
     assert!(purge(&log, 1, 1).await.is_err());
     assert_eq!(disk.syncs(&current), before, "a failed sync is never retried");

@@ -16,7 +16,7 @@ fn guest(more: &str) -> String {
 fn refusal(bytes: &[u8], policy: &Policy) -> String {
     match instrument(bytes, policy, IMPORTS, EXPORTS) {
         Ok(_) => "accepted".into(),
-        Err(error) => format!("{}: {error}", error.code()),
+        Err(error) => error.to_string(),
     }
 }
 
@@ -35,9 +35,9 @@ fn ordinary_guest_is_accepted() {
 
 #[test]
 fn not_a_module() {
-    expect![[r#"1: the data is not a WebAssembly module (it does not start with \0asm and version 1): upload the unmodified .wasm file of a core module"#]].assert_eq(&refusal(b"", &policy()));
-    expect![[r#"1: the data is not a WebAssembly module (it does not start with \0asm and version 1): upload the unmodified .wasm file of a core module"#]].assert_eq(&refusal(b"#!/bin/sh", &policy()));
-    expect!["2: this is a WebAssembly component, but applications must be core modules: build for wasm32-unknown-unknown, and skip the step that creates a component"].assert_eq(&refusal(b"\0asm\x0d\0\x01\0", &policy()));
+    expect![[r#"the data is not a WebAssembly module (it does not start with \0asm and version 1): upload the unmodified .wasm file of a core module"#]].assert_eq(&refusal(b"", &policy()));
+    expect![[r#"the data is not a WebAssembly module (it does not start with \0asm and version 1): upload the unmodified .wasm file of a core module"#]].assert_eq(&refusal(b"#!/bin/sh", &policy()));
+    expect!["this is a WebAssembly component, but applications must be core modules: build for wasm32-unknown-unknown, and skip the step that creates a component"].assert_eq(&refusal(b"\0asm\x0d\0\x01\0", &policy()));
 }
 
 #[test]
@@ -45,10 +45,10 @@ fn invalid() {
     check(
         r#"(module (func (result i32) (i64.const 0)))"#,
         expect![
-            "3: the module is not valid WebAssembly (at byte 26: type mismatch: expected i32, found i64): it was corrupted in transit or miscompiled; build it again"
+            "the module is not valid WebAssembly (at byte 26: type mismatch: expected i32, found i64): it was corrupted in transit or miscompiled; build it again"
         ],
     );
-    expect!["3: the module is not valid WebAssembly (at byte 9: unexpected end-of-file): it was corrupted in transit or miscompiled; build it again"].assert_eq(&refusal(b"\0asm\x01\0\0\0\x01", &policy()));
+    expect!["the module is not valid WebAssembly (at byte 9: unexpected end-of-file): it was corrupted in transit or miscompiled; build it again"].assert_eq(&refusal(b"\0asm\x01\0\0\0\x01", &policy()));
 }
 
 /// One example of each feature that guests may not use.
@@ -112,25 +112,25 @@ fn features() {
     check(
         &memory("1 1 shared"),
         expect![
-            "4: the module uses threads, which applications may not use because every replica must get the same result at a known cost (at byte 24: threads must be enabled for shared memories): build without the target feature atomics, and with one unshared memory"
+            "the module uses threads, which applications may not use because every replica must get the same result at a known cost (at byte 24: threads must be enabled for shared memories): build without the target feature atomics, and with one unshared memory"
         ],
     );
     check(
         &memory("i64 1"),
         expect![
-            "4: the module uses 64-bit memory, which applications may not use because every replica must get the same result at a known cost (at byte 24: memory64 must be enabled for 64-bit memories): build for wasm32 instead of wasm64"
+            "the module uses 64-bit memory, which applications may not use because every replica must get the same result at a known cost (at byte 24: memory64 must be enabled for 64-bit memories): build for wasm32 instead of wasm64"
         ],
     );
     check(
         &memory("1 (pagesize 1)"),
         expect![
-            "4: the module uses an unsupported WebAssembly proposal, which applications may not use because every replica must get the same result at a known cost (at byte 24: the custom page sizes proposal must be enabled to customize a memory's page size): build for the compiler's default features"
+            "the module uses an unsupported WebAssembly proposal, which applications may not use because every replica must get the same result at a known cost (at byte 24: the custom page sizes proposal must be enabled to customize a memory's page size): build for the compiler's default features"
         ],
     );
     check(
         &guest("(func (drop (v128.const i64x2 0 0)))"),
         expect![
-            "4: the module uses SIMD, which applications may not use because every replica must get the same result at a known cost (at byte 55: SIMD support is not enabled): build without the target feature simd128"
+            "the module uses SIMD, which applications may not use because every replica must get the same result at a known cost (at byte 55: SIMD support is not enabled): build without the target feature simd128"
         ],
     );
 }
@@ -158,49 +158,49 @@ fn code_size_limits() {
         &guest(&format!("(data \"{}\")", "x".repeat(100))),
         &small,
         expect![
-            "5: the module has 159 bytes and the limit is 120: strip debug information, build for size, or split the application"
+            "the module has 159 bytes and the limit is 120: strip debug information, build for size, or split the application"
         ],
     );
     check_with(
         &guest("(func) (func)"),
         &small,
         expect![
-            "6: the module has 3 functions and the limit is 2, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 3 functions and the limit is 2, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
         &guest(&format!("(func {})", "nop ".repeat(20))),
         &small,
         expect![
-            "6: the module has 22 bytes in one function and the limit is 20, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 22 bytes in one function and the limit is 20, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
         &guest("(func (param i32) (local i32 i32 i32 i64))"),
         &small,
         expect![
-            "6: the module has 5 locals in one function and the limit is 4, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 5 locals in one function and the limit is 4, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
         &guest("(type (func (param i32 i32 i32 i32)))"),
         &small,
         expect![
-            "6: the module has 4 parameters in one type and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 4 parameters in one type and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
         &guest("(type (func (result i32 i32 i32 i32)))"),
         &small,
         expect![
-            "6: the module has 4 results in one type and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 4 results in one type and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
         &guest("(global i32 (i32.const 0)) (global i32 (i32.const 0))"),
         &small,
         expect![
-            "6: the module has 2 globals and the limit is 1, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 2 globals and the limit is 1, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
 }
@@ -213,7 +213,7 @@ fn declaration_limits() {
         &guest(&tick.repeat(2)),
         &small,
         expect![
-            "6: the module has 2 imports and the limit is 1, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 2 imports and the limit is 1, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check_with(
@@ -221,19 +221,19 @@ fn declaration_limits() {
             .replace("(memory (export \"memory\") 1)", r#"(export "memory" (memory 0))"#),
         &small,
         expect![
-            "6: the module has 4 exports and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 4 exports and the limit is 3, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
     check(
         &guest("").replace("\"memory\") 1", "\"memory\") 65"),
         expect![
-            "14: the module requires a memory of at least 65 pages of 64 KiB and the limit is 64: reduce its initial memory or its static data"
+            "the module requires a memory of at least 65 pages of 64 KiB and the limit is 64: reduce its initial memory or its static data"
         ],
     );
     check(
         &guest("(table 101 funcref)"),
         expect![
-            "15: the module requires a table of at least 101 elements and the limit is 100: use fewer function pointers, or split the application"
+            "the module requires a table of at least 101 elements and the limit is 100: use fewer function pointers, or split the application"
         ],
     );
 }
@@ -247,25 +247,25 @@ fn imports() {
     check(
         &guest(r#"(import "env" "abort" (func))"#),
         expect![
-            "7: the module imports env.abort, which the host does not provide: import only the functions of the application interface (a wasi or env import usually comes from a library that expects an operating system)"
+            "the module imports env.abort, which the host does not provide: import only the functions of the application interface (a wasi or env import usually comes from a library that expects an operating system)"
         ],
     );
     check(
         &guest(r#"(import "app_1" "tick" (func (result i64)))"#),
         expect![
-            "9: the module imports app_1.tick with type () -> (i64), but the host provides it with type () -> (i32): use the declarations of the interface version that you import"
+            "the module imports app_1.tick with type () -> (i64), but the host provides it with type () -> (i32): use the declarations of the interface version that you import"
         ],
     );
     check(
         &guest(r#"(import "app_1" "tick" (global i32))"#),
         expect![
-            "8: the module imports app_1.tick as a global, and only functions may be imported: define it in the module and export it"
+            "the module imports app_1.tick as a global, and only functions may be imported: define it in the module and export it"
         ],
     );
     check(
         r#"(module (import "env" "memory" (memory 1)))"#,
         expect![
-            "8: the module imports env.memory as a memory, and only functions may be imported: define it in the module and export it"
+            "the module imports env.memory as a memory, and only functions may be imported: define it in the module and export it"
         ],
     );
     let long = "n".repeat(5000);
@@ -278,43 +278,43 @@ fn exports() {
     check(
         r#"(module (memory (export "memory") 1))"#,
         expect![
-            "10: the module does not export the function apply of type (i32, i32) -> (i64), which the host calls: export it under exactly this name"
+            "the module does not export the function apply of type (i32, i32) -> (i64), which the host calls: export it under exactly this name"
         ],
     );
     check(
         r#"(module (memory (export "memory") 1) (func (export "apply")))"#,
         expect![
-            "11: the module exports apply as () -> (), but the host calls it as (i32, i32) -> (i64): change its declaration"
+            "the module exports apply as () -> (), but the host calls it as (i32, i32) -> (i64): change its declaration"
         ],
     );
     check(
         r#"(module (memory (export "memory") 1) (global (export "apply") i32 (i32.const 0)))"#,
         expect![
-            "11: the module exports apply as a global, but the host calls it as (i32, i32) -> (i64): change its declaration"
+            "the module exports apply as a global, but the host calls it as (i32, i32) -> (i64): change its declaration"
         ],
     );
     check(
         r#"(module (memory 1))"#,
         expect![
-            "12: the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
+            "the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
         ],
     );
     check(
         r#"(module)"#,
         expect![
-            "12: the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
+            "the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
         ],
     );
     check(
         r#"(module (func (export "memory")))"#,
         expect![
-            "12: the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
+            "the module does not export its memory under the name memory, which the host uses to pass data: export it (compilers do so by default)"
         ],
     );
     check(
         &guest(r#"(global (export "seachange:budget") (mut i64) (i64.const 0))"#),
         expect![
-            "13: the module exports seachange:budget, but names that begin with seachange: are reserved for the host: rename the export"
+            "the module exports seachange:budget, but names that begin with seachange: are reserved for the host: rename the export"
         ],
     );
 }
@@ -325,13 +325,13 @@ fn guest_cannot_access_meter_globals() {
     check(
         &guest("(func (global.set 0 (i64.const 1)))"),
         expect![
-            "3: the module is not valid WebAssembly (at byte 57: unknown global: global index out of bounds): it was corrupted in transit or miscompiled; build it again"
+            "the module is not valid WebAssembly (at byte 57: unknown global: global index out of bounds): it was corrupted in transit or miscompiled; build it again"
         ],
     );
     check(
         &guest("(func (drop (global.get 1)))"),
         expect![
-            "3: the module is not valid WebAssembly (at byte 55: unknown global: global index out of bounds): it was corrupted in transit or miscompiled; build it again"
+            "the module is not valid WebAssembly (at byte 55: unknown global: global index out of bounds): it was corrupted in transit or miscompiled; build it again"
         ],
     );
 }
@@ -354,7 +354,7 @@ fn worst_case_function_growth_fits() {
         &text(400_000),
         &limits,
         expect![
-            "6: the module has 10400054 bytes in one instrumented function and the limit is 7654321, which keeps compilation fast on every node: split the code, or optimize the build for size"
+            "the module has 10400054 bytes in one instrumented function and the limit is 7654321, which keeps compilation fast on every node: split the code, or optimize the build for size"
         ],
     );
 }
