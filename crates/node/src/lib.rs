@@ -44,7 +44,7 @@ mod tasks;
 
 pub use lifecycle::node::{Config, Node, StartError};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
-pub use members::recovery::{Recovery, RecoveryError, Survivor, collect, recover};
+pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
 pub use state::lifecycle::{ExitReason, RebuildError, request_rebuild};

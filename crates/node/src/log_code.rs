@@ -10,3 +10,7 @@ pub const SNAPSHOT_DAMAGED: &str = "snapshot_damaged";
 pub const REBUILD_STARTED: &str = "rebuild_started";
 /// Applying an entry caused an internal error, and the node stops.
 pub const ENTRY_FAILED: &str = "entry_failed";
+/// A peer has stopped responding.
+pub const PEER_LOST: &str = "peer_lost";
+/// A lost peer is responding again.
+pub const PEER_RETURNED: &str = "peer_returned";

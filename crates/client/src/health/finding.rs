@@ -28,13 +28,39 @@ impl HealthFinding {
     }
 }
 
+/// Returns whether the cause of a finding with this code quotes a member's message, which already says what to do.
+#[must_use]
+pub fn cause_includes_remedy(code: HealthCode) -> bool {
+    use HealthCode as C;
+    matches!(
+        code,
+        C::MemberUnreachable
+            | C::MemberParked
+            | C::MemberNotReady
+            | C::DiskFull
+            | C::ChangeBlocked
+            | C::IntegrityProblem
+            | C::DuplicateNode
+            | C::OwnershipUnresolved
+            | C::MigrationBlocked
+            | C::SuccessorUnavailable
+            | C::CutoverIncomplete
+    )
+}
+
 fn severity(code: HealthCode) -> HealthSeverity {
     use HealthCode as C;
     match code {
         C::NoLeader | C::MemberParked | C::DiskFull | C::DigestMismatch | C::IntegrityProblem | C::ForwardingFailed => {
             Critical
         }
-        C::MemberUnreachable | C::MemberLagging | C::MemberNotReady | C::ClockSkew | C::FrequentElections => Warning,
+        C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
+        C::MigrationBlocked
+        | C::MemberUnreachable
+        | C::MemberLagging
+        | C::MemberNotReady
+        | C::ClockSkew
+        | C::FrequentElections => Warning,
         C::ChangeBlocked | C::TimersUncounted | C::TimersLate | C::TimersFailed | C::Unrecognised => Warning,
         C::PeerUnreachable | C::DiskSpaceLow | C::SlowFsync | C::SlowApply | C::SlowNetwork => Warning,
         C::HighLatency | C::LogTimeAhead | C::LevelFault => Info,
@@ -59,7 +85,18 @@ fn remedy(code: HealthCode) -> &'static str {
         C::FrequentElections => "check for a slow or unreliable network and for stalled machines (`seachange doctor`)",
         C::DigestMismatch => "see docs/runbooks/diverged-node.md",
         C::IntegrityProblem => "follow the instructions in the cause, and see the matching runbook in docs/runbooks",
-        C::ForwardingFailed => "start the successor, or run `seachange migrate reopen` if it is permanently lost",
+        C::DuplicateNode => "stop the copy immediately, and see docs/runbooks/duplicate-node.md",
+        C::OwnershipUnresolved => {
+            "start the other cluster, or run `seachange migrate reopen --force` if it is permanently lost"
+        }
+        C::MigrationBlocked => "fix the row or the migration's program, and run `seachange migrate resume`",
+        C::SuccessorUnavailable | C::ForwardingFailed => {
+            "start the successor, or run `seachange migrate reopen` if it is permanently lost"
+        }
+        C::CutoverIncomplete => {
+            "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
+             switch --from OTHER` at the cluster that should serve"
+        }
         C::ChangeBlocked => "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",

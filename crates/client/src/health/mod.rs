@@ -16,6 +16,7 @@ mod scrape;
 mod tests;
 pub mod thresholds;
 
+pub use finding::cause_includes_remedy;
 pub use observations::{MemberObservation, Observations, Unreachable};
 pub use probe::{MEMBER_TIMEOUT, Prober, SAMPLE_SECONDS_MAX, observe_members, response_time_max};
 pub use scrape::Scrape;

@@ -35,6 +35,18 @@ pub struct MemberObservation {
     pub metrics: Option<Scrape>,
 }
 
+impl MemberObservation {
+    /// Returns an observation that consists only of a status and a readiness check.
+    #[must_use]
+    pub fn new(status: Status, readiness: Option<Readiness>) -> MemberObservation {
+        MemberObservation {
+            status: Ok(status),
+            readiness,
+            metrics: None,
+        }
+    }
+}
+
 /// The reason why a member's status is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unreachable {

@@ -7,18 +7,18 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
-use client::wire::HealthReport;
+use client::wire::{HealthReport, StatusDetails};
 use environment::timeout;
 use serde::Deserialize;
 
 use super::status::{self, HealthHeaders, NO_STORE};
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::http::openapi::problems::{ANY, problems};
 use crate::principal::{PRINCIPAL_HEADER, principal_of};
 use crate::routing::forward::FORWARDED_HEADER;
+use crate::service::Api;
 
 problems!(Problems: ANY);
 
@@ -96,6 +96,10 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
     observations.changes = records.collect();
     health::evaluate(&observations)
 }
+
+/// Adds the node's problems to its status.
+#[allow(dead_code)]
+pub(super) fn set_problems(_api: &Api, _details: &mut StatusDetails) {}
 
 /// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
 fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {

@@ -90,7 +90,7 @@ pub async fn load_or_create(
 fn require_no_log(config: &Config, environment: &Environment) -> Result<(), StartError> {
     match log::exists(&*environment.disk, &config.data.join("log")) {
         Ok(false) => Ok(()),
-        Ok(true) => Err(StartError::Store(format!(
+        Ok(true) => Err(StartError::IdentityMissing(format!(
             "{} contains a node's log but no {IDENTITY_FILE} file: if a restore into it was interrupted, remove \
                  the directory and restore again; otherwise put the file back, or join as a new member with an empty \
                  directory (--data) and the peer address of a member (--join)",

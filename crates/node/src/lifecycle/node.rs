@@ -71,6 +71,21 @@ pub enum StartError {
     /// An I/O operation failed, or the stored data is unusable.
     #[error("{0}")]
     Store(String),
+    /// The directory holds a copy that was made for replay.
+    #[error("{0}")]
+    ReplayCopy(String),
+    /// The directory has an identity but no log.
+    #[error("{0}")]
+    LogMissing(String),
+    /// The log ends before the last entry that the state has applied.
+    #[error("{0}")]
+    LogTruncated(String),
+    /// The directory has a log but no identity.
+    #[error("{0}")]
+    IdentityMissing(String),
+    /// The data is still unreadable after the maximum number of rebuilds.
+    #[error("{0}")]
+    RebuildsExhausted(String),
     /// The data directory belongs to a different cluster from the one to join.
     #[error(
         "{} belongs to a node of cluster {found}, but the node at {address} (--join) belongs to cluster \

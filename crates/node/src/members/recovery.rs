@@ -28,6 +28,15 @@ pub enum RecoveryError {
     /// The directory is in use, is unsuitable, or does not match the plan.
     #[error("{0}")]
     Rejected(String),
+    /// The directory belongs to a different cluster than the plan.
+    #[error("{0}")]
+    OtherCluster(String),
+    /// The directory does not belong to the plan's survivor.
+    #[error("{0}")]
+    OtherNode(String),
+    /// The log has changed since the plan was made.
+    #[error("{0}")]
+    StalePlan(String),
 }
 
 impl<E> From<E> for RecoveryError
@@ -60,6 +69,20 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The names of the members that the node knows.
     pub names: BTreeMap<NodeId, String>,
+}
+
+/// The log for which a recovery was planned. A directory with any other log is rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlannedLog {
+    pub cluster: ClusterId,
+    /// The index and term of the last entry.
+    pub last: (Index, Term),
+}
+
+impl From<(ClusterId, (Index, Term))> for PlannedLog {
+    fn from((cluster, last): (ClusterId, (Index, Term))) -> Self {
+        PlannedLog { cluster, last }
+    }
 }
 
 /// A recovery that was written to the survivor's log.
@@ -197,8 +220,7 @@ fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
 }
 
 /// Makes the stopped node in `data` the only voter of its cluster. Members that are not listed as `dead` become
-/// learners, and vote again once they have caught up. `cluster` and `last` are the cluster id and the last log entry
-/// for which the recovery was planned.
+/// learners, and vote again once they have caught up.
 ///
 /// # Errors
 /// Fails if the node is running or is not the planned survivor, if its log has changed since the plan, or on an I/O
@@ -207,16 +229,17 @@ pub async fn recover(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
     data: &Path,
-    (cluster, last): (ClusterId, (Index, Term)),
+    planned: impl Into<PlannedLog>,
     how: Recover,
 ) -> Result<Recovery, RecoveryError> {
+    let planned = planned.into();
     let directory = DataDirectory::open(environment, &backend, data)?;
-    let recovered = if directory.identity.cluster == cluster {
-        force(&directory, last, how.with_nonce(environment.chance.next_u64())).await
+    let recovered = if directory.identity.cluster == planned.cluster {
+        force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
     } else {
-        Err(RecoveryError::Rejected(format!(
+        Err(RecoveryError::OtherCluster(format!(
             "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
-            directory.identity.cluster.0, cluster.0
+            directory.identity.cluster.0, planned.cluster.0
         )))
     };
     directory.log.shutdown().await;
@@ -259,19 +282,19 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
     Ok(is_only_voter.then_some((previous, previous_term)))
 }
 
-async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) -> Result<Recovery, RecoveryError> {
+async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> Result<Recovery, RecoveryError> {
     if directory.identity.node != how.survivor {
-        return Err(RecoveryError::Rejected(format!(
+        return Err(RecoveryError::OtherNode(format!(
             "this directory belongs to node {}, but the plan is for node {}",
             directory.identity.node, how.survivor
         )));
     }
     let last = directory.last()?;
-    if last != planned {
-        return Err(RecoveryError::Rejected(format!(
+    if last != planned.last {
+        return Err(RecoveryError::StalePlan(format!(
             "its log ends with entry {} of term {}, but ended with entry {} of term {} when the recovery was \
                  planned: collect and plan again",
-            last.0, last.1, planned.0, planned.1
+            last.0, last.1, planned.last.0, planned.last.1
         )));
     }
     let vote = directory.log.read_vote();

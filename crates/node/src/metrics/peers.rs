@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use tracing::{info, warn};
 
 use crate::limits::PEER_SILENT;
+use crate::log_code;
 
 /// The metrics for all peers, by node id.
 #[derive(Debug, Default)]
@@ -69,7 +70,7 @@ impl PeerMetrics {
     pub fn reached(&self, now: Instant) {
         self.last_contact_ms.store(milliseconds(now), Ordering::Relaxed);
         if self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel) {
-            info!(peer = %self.peer, "peer is responding again");
+            info!(code = log_code::PEER_RETURNED, peer = %self.peer, "peer is responding again");
         }
     }
 
@@ -79,7 +80,7 @@ impl PeerMetrics {
         let silent_ms = milliseconds(now).saturating_sub(self.last_contact_ms.load(Ordering::Relaxed));
         let is_lost = u128::from(silent_ms) >= PEER_SILENT.as_millis();
         if is_lost && !self.lost.swap(true, Ordering::AcqRel) {
-            warn!(peer = %self.peer, silent_ms, %reason, "peer is not responding");
+            warn!(code = log_code::PEER_LOST, peer = %self.peer, silent_ms, %reason, "peer is not responding");
         }
     }
 

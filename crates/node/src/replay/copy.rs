@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use environment::{Disk, Environment, File};
-use machine::{ClusterId, Index, NodeId};
+use machine::Index;
 use store::format::ReportedDigest;
 use store::format::copied::{self, Copied};
 use store::log::{Identity, Log, LogOptions, read_page};
@@ -46,7 +46,7 @@ impl SnapshotCopy {
     pub fn begin(
         environment: &Environment,
         directory: &Path,
-        owner: (ClusterId, NodeId),
+        owner: impl Into<Identity>,
         start: Index,
     ) -> Result<SnapshotCopy, Error> {
         let disk = &environment.disk;
@@ -61,10 +61,7 @@ impl SnapshotCopy {
         Ok(SnapshotCopy {
             environment: environment.clone(),
             directory: directory.to_owned(),
-            identity: Identity {
-                cluster: owner.0,
-                node: owner.1,
-            },
+            identity: owner.into(),
             snapshots,
             start,
             file,

@@ -59,6 +59,12 @@ pub struct Identity {
     pub node: NodeId,
 }
 
+impl From<(ClusterId, NodeId)> for Identity {
+    fn from((cluster, node): (ClusterId, NodeId)) -> Self {
+        Identity { cluster, node }
+    }
+}
+
 impl Identity {
     fn foreign(self, found: Identity, file: &Path) -> format::Error {
         let name = |identity: Identity| format!("node {} of cluster {:016x}", identity.node, identity.cluster.0);

@@ -5,6 +5,8 @@ use bytes::Bytes;
 
 use super::record::{Decoded, Frame, HEADER_BYTES, Record, Tag, frame_bytes};
 
+const NOT_A_RECORD: &str = "the frame is not a record";
+
 /// The error for a corrupt page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a page of log records is damaged at byte {offset}: {detail}")]
@@ -39,7 +41,7 @@ pub fn read_page(page: &Bytes) -> Result<Vec<Record>, PageDamaged> {
         let damaged = |detail| PageDamaged { offset, detail };
         let frame = match Frame::decode(&page[at..], 0, offset) {
             Decoded::Frame(frame) if frame.tag == Tag::Record => frame,
-            Decoded::Frame(_) => return Err(damaged("the frame is not a record")),
+            Decoded::Frame(_) => return Err(damaged(NOT_A_RECORD)),
             Decoded::End => return Err(damaged("found no record")),
             Decoded::Bad(detail) => return Err(damaged(detail)),
         };
@@ -100,6 +102,6 @@ mod tests {
         let mut page = Vec::new();
         Frame::mark(Tag::Purge, Index(9), Term(1), 0).encode(&[], 0, 0, &mut page);
         let error = read_page(&page.into()).unwrap_err();
-        assert_eq!((error.offset, error.detail), (0, "the frame is not a record"));
+        assert_eq!((error.offset, error.detail), (0, NOT_A_RECORD));
     }
 }

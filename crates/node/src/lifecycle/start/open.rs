@@ -121,7 +121,7 @@ pub async fn open(
             Ok(stores) => break stores,
             Err(OpenError::Other(error)) => return Err(error),
             Err(OpenError::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
-                return Err(StartError::Store(format!(
+                return Err(StartError::RebuildsExhausted(format!(
                     "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
                          ({}) is older than the one that wrote the data, or the disk is failing",
                     env!("CARGO_PKG_VERSION")
@@ -177,7 +177,7 @@ fn lost_log(context: &RepairContext<'_>) -> StartError {
         data.display(),
         context.identity.node
     );
-    StartError::Store(if context.lifecycle.knows_others(context.identity.node) {
+    StartError::LogMissing(if context.lifecycle.knows_others(context.identity.node) {
         report_log_damage(data, &reason)
     } else {
         format!("{reason}; or restore a backup (seachange restore)")
@@ -241,13 +241,13 @@ async fn check_and_record_address(
 /// Fails if the data directory is a copy made for replay, which must never be used to serve.
 fn reject_replay_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
     let copied = copied::read(&*environment.disk, &config.data).map_err(|error| {
-        StartError::Store(format!(
+        StartError::ReplayCopy(format!(
             "{error}: this file marks a copy made for replay, and a node cannot serve from such a copy; give \
                  this node its own directory (--data)"
         ))
     })?;
     if let Some(copied) = copied {
-        return Err(StartError::Store(format!(
+        return Err(StartError::ReplayCopy(format!(
             "{} contains a copy of node {}'s snapshot and log made by `seachange replay --from`, and a node \
                  cannot serve from it: replay it (seachange replay --data), or give this node its own directory \
                  (--data)",
@@ -376,7 +376,8 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
     if applied > last {
         let reason =
             format!("the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost");
-        return Err(other(report_log_damage(&config.data, &reason)));
+        let message = report_log_damage(&config.data, &reason);
+        return Err(OpenError::Other(StartError::LogTruncated(message)));
     }
     let streams = Streams::open(
         environment,
