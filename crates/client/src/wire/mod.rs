@@ -14,62 +14,38 @@ pub mod v1;
 pub use code::{Code, Retry};
 pub use problem::{PROBLEM_MEDIA_TYPE, Problem};
 pub use v1::{
-    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
-    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
+    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, AnyChange,
+    AnyChangeList, ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, ApplicationUsage,
+    BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, BatchOutcome, Blob, Blocker, CertificateRecord, ChangeEvent,
+    ChangeKind, ChangeList, ChangeRecord, ChangedBy, Check, ChunkParameters, ClientStateParameters, ClusterOverview,
+    CodeSource, Collection, CollectionChanged, CollectionList, CollectionRules, CommandOutcome, CommandReply,
+    CommandSpec, CommandUsage, CommitRequest, ConnectedClients, Consistency, ConsistencyParameter, ConsumerCommitted,
+    ConsumerList, ConsumerPinned, ConsumerRecord, ConsumerRemoved, ConsumerUsage, ConversionControlled,
+    ConversionRecord, ConversionRequest, CopiedSnapshot, CopyRecord, DifferenceRecord, DifferenceSpec, Document,
+    DocumentHow, DocumentList, DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite,
+    DocumentWrites, DocumentWritten, DocumentsParameters, DowncastSpec, DryRun, EntriesParameters, ErrorInfo,
+    ErrorList, EventRecord, EventsParameters, ExtendedManifest, ExtendedPlanRequest, FailedTimers, FeedSwitched,
+    FollowedRow, Forecast, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, Health,
+    HealthCode, HealthFinding, HealthReport, HealthSeverity, IndexRecord, IndexRowsParameters, IndexSpec,
+    InternalCommands, InvalidConsistency, Latency, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised,
+    LinkedVersion, Manifest, ManifestError, Member, MemberHealth, MemberList, MemberMetrics, MemberRequest,
+    MemberUpdated, MembersCaution, MembersDryRun, MembersRequest, MembersStep, MigrationControlled, MigrationList,
+    MigrationRecord, MigrationRequest, MigrationRow, MigrationRows, MigrationRowsTaken, MigrationStep,
+    MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec, ModuleStored, MoveRecord, MoveSpec, Named,
+    NodeProblem, NodeReadiness, PinRequest, PlaintextClient, PlanRequest, Planned, QueryOutcome, QueryReply,
+    RECORD_BATCH_MEDIA_TYPE, RaiseRequest, RangeDigest, RangeParameters, Readiness, RecordBatch, RefusedList,
+    RefusedRecord, RehearsalRecord, RehearsalRequest, RemovalRequest, RemovedAt, ReopenRequest, RevertCause,
+    RevertedAt, Role, RoleList, RoleRecord, RoleRequest, Row, RowAnswer, RowChange, RowChangesParameters, Rows,
+    RowsParameters, SEQUENCE_HEADER, SESSION_HEADER, STREAM_END_HEADER, STREAM_FROM_HEADER, STREAM_START_HEADER,
+    SUCCESSORS_HEADER, SchemaSpec, ServedBy, SessionOpened, SettingChanged, SettingList, SettingRecord, SettingRequest,
+    SkipDecided, SkipRequest, SkippedEntry, SkippedList, SnapshotFile, SnapshotRecord, Stage, StageName, Status,
+    StatusDetails, StepAhead, StepRequest, StepTaken, StreamList, StreamRecord, StreamSpec, StreamTrimmed,
+    TRACE_HEADER, TRACEPARENT_HEADER, TableList, TablePurged, TableSpec, TakeoverList, TakeoverRecord, TakeoverRequest,
+    TimerBacklog, TimerKeys, TimerUsage, TimersParameters, TimersResolved, TlsInfo, TlsRequest, TokenCreated,
+    TokenList, TokenRecord, TokenRequest, TopicChanged, TopicList, TopicRecord, TopicRequest, Trace, TraceList,
+    TraceStage, TrimRequest, UnconvertedRow, UpcastSpec, UsageList, Verdict, VerifiedRecord, VerifyRecord, VersionInfo,
+    VersionSwitch, WatchRecord, Watched, WithoutRequest, from_base64, heartbeat, to_base64, whole_bytes,
 };
-pub use v1::{
-    AnyChange, AnyChangeList, ApplicationInfo, ApplicationList, BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand,
-    BatchOutcome, Blob, Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, ChunkParameters, CodeSource,
-    CommandOutcome, CommandReply, CommandSpec, CommitRequest, ConnectedClients, Consistency, ConsistencyParameter,
-    ConsumerCommitted, ConsumerList, ConsumerRecord, ConsumerRemoved, ErrorInfo, ErrorList, EventRecord,
-    EventsParameters, Health, IndexRecord, IndexRowsParameters, IndexSpec, InvalidConsistency, LinkedVersion, Manifest,
-    ManifestError, Member, MemberList, MemberRequest, MemberUpdated, MembersCaution, MembersDryRun, MembersRequest,
-    MembersStep, ModuleStored, MoveRecord, MoveSpec, Named, NodeReadiness, PlanRequest, Planned, QueryOutcome,
-    QueryReply, RevertCause, RevertedAt, Role, Row, RowAnswer, Rows, RowsParameters, SEQUENCE_HEADER, SESSION_HEADER,
-    STREAM_END_HEADER, STREAM_FROM_HEADER, STREAM_START_HEADER, SessionOpened, SnapshotFile, SnapshotRecord, Stage,
-    Status, StepRequest, StepTaken, StreamList, StreamRecord, StreamTrimmed, TableList, TableSpec, TimersParameters,
-    TrimRequest, UpcastSpec, VerifyRecord, VersionInfo, VersionSwitch, WatchRecord, Watched,
-};
-pub use v1::{
-    ApplicationPurged, ApplicationRemoved, CommandUsage, ConsumerUsage, RemovalRequest, RemovedAt, TablePurged,
-    UsageList,
-};
-pub use v1::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
-pub use v1::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
-pub use v1::{
-    ChangedBy, ConsumerPinned, DifferenceSpec, DowncastSpec, FeedSwitched, FollowedRow, PinRequest, RowChange,
-    RowChangesParameters, SchemaSpec, StreamSpec,
-};
-pub use v1::{Check, DryRun, Forecast, StepAhead, Verdict};
-pub use v1::{
-    ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
-    ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
-};
-pub use v1::{
-    ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
-    Readiness,
-};
-pub use v1::{
-    Collection, CollectionChanged, CollectionList, CollectionRules, Document, DocumentHow, DocumentList,
-    DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite, DocumentWrites, DocumentWritten,
-    DocumentsParameters,
-};
-pub use v1::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
-pub use v1::{CopiedSnapshot, CopyRecord, EntriesParameters};
-pub use v1::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
-pub use v1::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
-pub use v1::{FailedTimers, StatusDetails, TimerBacklog};
-pub use v1::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest, WithoutRequest};
-pub use v1::{
-    MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
-    MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
-};
-pub use v1::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
-pub use v1::{RangeDigest, RangeParameters, from_base64, to_base64};
-pub use v1::{SettingChanged, SettingList, SettingRecord, SettingRequest};
-pub use v1::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
-pub use v1::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
-pub use v1::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 
 // The names of release 0.2.0.
 #[doc(hidden)]

@@ -89,8 +89,18 @@ pub enum HealthCode {
     FrequentElections,
     /// Two members have different digests at the same index.
     DigestMismatch,
-    /// A member reports a problem with the cluster's data or membership.
+    /// A member reports a problem without a known kind, as releases up to 0.2.0 do.
     IntegrityProblem,
+    /// Two processes run as the same member.
+    DuplicateNode,
+    /// The cluster rejects commands because another cluster may have taken over.
+    OwnershipUnresolved,
+    /// A migration from another cluster cannot import a row.
+    MigrationBlocked,
+    /// The cluster has handed over, and its successor does not respond.
+    SuccessorUnavailable,
+    /// Neither cluster serves, because a cutover is undecided or the clusters disagree about its outcome.
+    CutoverIncomplete,
     /// Requests that the cluster forwards to its successor fail.
     ForwardingFailed,
     /// An application change is blocked.
@@ -285,5 +295,24 @@ impl Readiness {
     #[must_use]
     pub fn new(health: Health, code: Option<HealthCode>) -> Readiness {
         Readiness { health, code }
+    }
+}
+
+/// A problem that a node has detected in its cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct NodeProblem {
+    /// The code under which `GET /v1/health` reports the problem.
+    pub code: HealthCode,
+    /// The description, which also appears in `troubles`.
+    pub cause: String,
+}
+
+impl NodeProblem {
+    /// Combines a code and a description.
+    #[must_use]
+    pub fn new(code: HealthCode, cause: String) -> NodeProblem {
+        NodeProblem { code, cause }
     }
 }

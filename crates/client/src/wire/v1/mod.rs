@@ -73,7 +73,7 @@ pub use error::{ErrorInfo, ErrorList};
 pub use event::{EventRecord, EventsParameters};
 pub use health::{
     ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
-    Readiness,
+    NodeProblem, Readiness,
 };
 pub use internal_commands::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
 pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};

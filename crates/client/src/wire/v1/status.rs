@@ -1,5 +1,7 @@
 use serde::{Deserialize, Serialize};
 
+use super::NodeProblem;
+
 /// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -105,6 +107,9 @@ pub struct StatusDetails {
     /// The applications that have failed timers. Present only if the request has `failed_timers=true` and the node could count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_timers: Option<Vec<FailedTimers>>,
+    /// The elements of `troubles`, each with a code. Releases up to 0.2.0 do not send this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<NodeProblem>,
 }
 
 impl StatusDetails {
@@ -115,6 +120,7 @@ impl StatusDetails {
             status,
             timer_backlog,
             failed_timers: None,
+            problems: Vec::new(),
         }
     }
 }
