@@ -74,33 +74,25 @@ impl Addresses {
 
     /// Records that the address did not respond.
     pub(crate) fn unreachable(&mut self, address: &str, now: Instant) {
-        self.record_failure(
-            address,
-            Failure {
-                at: now,
-                unreachable: true,
-            },
-        );
+        let failure = Failure {
+            at: now,
+            unreachable: true,
+        };
+        self.record_failure(address, failure);
     }
 
     /// Records that the address responded, but cannot serve or is not the leader.
     pub(crate) fn unusable(&mut self, address: &str, now: Instant) {
-        self.record_failure(
-            address,
-            Failure {
-                at: now,
-                unreachable: false,
-            },
-        );
+        let failure = Failure {
+            at: now,
+            unreachable: false,
+        };
+        self.record_failure(address, failure);
     }
 
     fn record_failure(&mut self, address: &str, failure: Failure) {
-        if self.hint.as_deref() == Some(address) {
-            self.hint = None;
-        }
-        if self.last_used.as_deref() == Some(address) {
-            self.last_used = None;
-        }
+        self.hint.take_if(|hint| hint == address);
+        self.last_used.take_if(|last_used| last_used == address);
         self.failed.insert(address.to_owned(), failure);
     }
 

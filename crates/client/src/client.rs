@@ -84,7 +84,7 @@ impl Client {
         let counters = Arc::new(Counters::default());
         let driver = Driver::new(environment.clone(), options.clone(), counters.clone(), callers);
         environment.spawn("client", driver.run());
-        let limiter = InFlightLimiter::new(&options);
+        let limiter = InFlightLimiter::new(environment.clone(), options.clone());
         Ok(Client {
             inner: Arc::new(Inner {
                 environment,
@@ -134,10 +134,7 @@ impl Client {
             Ok(()) => self.request(Operation::Submit(submit)).await,
             Err(error) => Done::unsent(error),
         };
-        let result = done.result.and_then(|response| match response {
-            Response::Reply(reply) => command_reply(reply),
-            Response::Session(_) | Response::Row(_) => Err(mismatch()),
-        });
+        let result = done.result.and_then(into_reply).and_then(command_reply);
         self.count(&result);
         Traced {
             result,
@@ -164,12 +161,8 @@ impl Client {
         let valid = valid.filter_map(|(command, checked)| checked.is_ok().then_some(command));
         let mut outcomes = self.submit_batches(application, valid.collect()).await.into_iter();
         let results = checked.into_iter().map(|checked| {
-            let result = checked.and_then(|()| match outcomes.next().flatten() {
-                Some(Ok(Response::Reply(reply))) => command_reply(reply),
-                Some(Ok(Response::Session(_) | Response::Row(_))) => Err(mismatch()),
-                Some(Err(error)) => Err(error),
-                None => Err(task_ended()),
-            });
+            let response = checked.and_then(|()| outcomes.next().flatten().unwrap_or_else(|| Err(task_ended())));
+            let result = response.and_then(into_reply).and_then(command_reply);
             self.count(&result);
             result
         });
@@ -202,13 +195,11 @@ impl Client {
             Err(error) => Done::unsent(error),
         };
         let in_doubt = done.in_doubt;
-        let result = done.result.and_then(|response| match response {
-            Response::Reply(Reply {
-                outcome: Outcome::SessionExpired,
-                ..
-            }) => Ok(KeyedOutcome::SessionExpired { in_doubt }),
-            Response::Reply(reply) => command_reply(reply).map(KeyedOutcome::Answered),
-            Response::Session(_) | Response::Row(_) => Err(mismatch()),
+        let result = done.result.and_then(into_reply).and_then(|reply| match reply.outcome {
+            Outcome::SessionExpired => Ok(KeyedOutcome::SessionExpired { in_doubt }),
+            Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) => {
+                command_reply(reply).map(KeyedOutcome::Answered)
+            }
         });
         self.count(&result);
         result
@@ -222,11 +213,8 @@ impl Client {
     /// session.
     pub async fn forward(&self, submit: Submit) -> Result<Reply, Error> {
         check(&submit.application, &submit.command, &submit.payload)?;
-        let result = match self.request(Operation::Forward(submit)).await.result {
-            Ok(Response::Reply(reply)) => Ok(reply),
-            Ok(Response::Session(_) | Response::Row(_)) => Err(mismatch()),
-            Err(error) => Err(error),
-        };
+        let done = self.request(Operation::Forward(submit)).await;
+        let result = done.result.and_then(into_reply);
         self.count(&result);
         result
     }
@@ -305,26 +293,20 @@ impl Client {
 
     async fn request(&self, operation: Operation) -> Done {
         let inner = &self.inner;
-        inner.counters.requests.add();
+        inner.counters.requests.increment();
         let deadline = inner.environment.clock.now() + inner.options.deadline;
-        let limiter = inner
-            .limiter
-            .reserve(1, operation.bytes(), deadline, &inner.environment, &inner.options);
-        let positions = match limiter.await {
-            Ok(positions) => positions,
+        let permits = match inner.limiter.reserve(1, operation.bytes(), deadline).await {
+            Ok(permits) => permits,
             Err(error) => return Done::unsent(error),
         };
         let (responder, done) = oneshot::channel();
-        if inner
-            .requests
-            .send(Call::One(NewRequest {
-                operation,
-                deadline,
-                permits: positions,
-                responder,
-            }))
-            .is_err()
-        {
+        let request = NewRequest {
+            operation,
+            deadline,
+            permits,
+            responder,
+        };
+        if inner.requests.send(Call::One(request)).is_err() {
             return Done::unsent(no_task());
         }
         done.await.unwrap_or_else(|_| Done::unsent(task_ended()))
@@ -333,7 +315,7 @@ impl Client {
     /// Submits commands in batches, and returns their outcomes in order.
     async fn submit_batches(&self, application: &str, commands: Vec<Command>) -> Vec<BatchOutcome> {
         let inner = &self.inner;
-        inner.counters.requests.add_many(commands.len() as u64);
+        inner.counters.requests.add(commands.len() as u64);
         let deadline = inner.environment.clock.now() + inner.options.deadline;
         let count_max = inner.options.in_flight_max.min(limits::TOGETHER_MAX);
         let mut commands = commands.into_iter().peekable();
@@ -348,7 +330,10 @@ impl Client {
                 bytes += next.payload.len();
                 batch.push(next);
             }
-            waiting.push(self.enqueue_batch(application, batch, bytes, deadline).await);
+            waiting.push((
+                batch.len(),
+                self.enqueue_batch(application, batch, bytes, deadline).await,
+            ));
         }
         let mut outcomes = Vec::new();
         for (count, waiting) in waiting {
@@ -362,43 +347,32 @@ impl Client {
         outcomes
     }
 
-    /// Waits for permits and passes one batch to the driver. Returns the number of commands, and the receiver for their
-    /// outcomes.
+    /// Waits for permits and passes one batch to the driver. Returns the receiver for its outcomes.
     async fn enqueue_batch(
         &self,
         application: &str,
         commands: Vec<Command>,
         bytes: usize,
         deadline: Instant,
-    ) -> (usize, Result<oneshot::Receiver<Vec<BatchOutcome>>, Error>) {
-        let count = commands.len();
-        let inner = &self.inner;
-        let limiter = inner
-            .limiter
-            .reserve(count, bytes, deadline, &inner.environment, &inner.options);
-        let positions = match limiter.await {
-            Ok(positions) => positions,
-            Err(error) => return (count, Err(error)),
-        };
+    ) -> Result<oneshot::Receiver<Vec<BatchOutcome>>, Error> {
+        let permits = self.inner.limiter.reserve(commands.len(), bytes, deadline).await?;
         let (responder, outcomes) = oneshot::channel();
         let batch = NewBatch {
             application: application.to_owned(),
             commands,
             deadline,
-            permits: positions,
+            permits,
             responder,
         };
-        match inner.requests.send(Call::Batch(batch)) {
-            Ok(()) => (count, Ok(outcomes)),
-            Err(_) => (count, Err(no_task())),
-        }
+        self.inner.requests.send(Call::Batch(batch)).map_err(|_| no_task())?;
+        Ok(outcomes)
     }
 
     fn count<T>(&self, result: &Result<T, Error>) {
         if let Err(error) = result {
-            self.inner.counters.failed.add();
+            self.inner.counters.failed.increment();
             if error.is_outcome_unknown() {
-                self.inner.counters.unknown.add();
+                self.inner.counters.unknown.increment();
             }
         }
     }
@@ -448,6 +422,13 @@ fn task_ended() -> Error {
 
 fn mismatch() -> Error {
     Error::OutcomeUnknown("the response type does not match the request".into())
+}
+
+fn into_reply(response: Response) -> Result<Reply, Error> {
+    match response {
+        Response::Reply(reply) => Ok(reply),
+        Response::Session(_) | Response::Row(_) => Err(mismatch()),
+    }
 }
 
 fn command_reply(reply: Reply) -> Result<CommandReply, Error> {

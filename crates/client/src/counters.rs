@@ -1,5 +1,5 @@
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use environment::metrics::Counter;
+use parking_lot::Mutex;
 
 use crate::wire::frames::HelloAnswer;
 
@@ -61,7 +61,7 @@ impl Epochs {
             epoch: hello.epoch,
             lost_behind: hello.lost_behind,
         };
-        let mut epochs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut epochs = self.0.lock();
         let (first, last) = epochs.get_or_insert((hello.epoch, recovery));
         *first = (*first).min(hello.epoch);
         if last.epoch < recovery.epoch {
@@ -71,25 +71,8 @@ impl Epochs {
 
     /// Returns the latest recovery, if one has occurred since the first connection.
     pub(crate) fn last(&self) -> Option<Recovery> {
-        let epochs = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let epochs = *self.0.lock();
         epochs.and_then(|(first, last)| (last.epoch > first).then_some(last))
-    }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self) {
-        self.add_many(1);
-    }
-
-    pub(crate) fn add_many(&self, count: u64) {
-        self.0.fetch_add(count, Ordering::Relaxed);
-    }
-
-    fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
     }
 }
 

@@ -144,15 +144,11 @@ async fn next_in(
     current: &mut Option<RecordBatch>,
 ) -> Result<Record<EventRecord>, Error> {
     loop {
-        match current.as_mut().and_then(Iterator::next) {
-            Some(Ok(event)) => return Ok(Record::Some(event)),
-            Some(Err(what)) => {
-                return Err(Error::Unreadable {
-                    address: batches.address().to_owned(),
-                    what: what.to_owned(),
-                });
-            }
-            None => {}
+        if let Some(event) = current.as_mut().and_then(Iterator::next) {
+            return event.map(Record::Some).map_err(|what| Error::Unreadable {
+                address: batches.address().to_owned(),
+                what: what.to_owned(),
+            });
         }
         match next_with_timeout(http, batches.next()).await? {
             Record::Some(batch) => *current = Some(batch),
@@ -247,17 +243,13 @@ impl Watch {
     /// See [`Http::send`].
     pub async fn next(&mut self) -> Result<WatchRecord, Error> {
         loop {
-            let request = HttpRequest::get("/v1/watch");
-            let request = match self.last {
-                Some(last) => request.header("last-event-id", last.to_string()),
-                None => request,
-            };
-            match next_record::<WatchRecord>(&self.http, &mut self.lines, &request).await? {
-                Record::Some(record) => {
-                    self.last = Some(record.index);
-                    return Ok(record);
-                }
-                Record::End | Record::Broken => {}
+            let mut request = HttpRequest::get("/v1/watch");
+            if let Some(last) = self.last {
+                request = request.header("last-event-id", last.to_string());
+            }
+            if let Record::Some(record) = next_record::<WatchRecord>(&self.http, &mut self.lines, &request).await? {
+                self.last = Some(record.index);
+                return Ok(record);
             }
         }
     }
@@ -289,17 +281,11 @@ impl RowChanges {
     /// the rows.
     pub async fn next(&mut self) -> Result<Option<RowChange>, Error> {
         loop {
-            let RowChangesParameters {
-                from,
-                cursor,
-                prefix,
-                follow,
-            } = &self.parameters;
             let query = query_string(&[
-                ("from", from.map(|from| from.to_string())),
-                ("cursor", cursor.clone()),
-                ("prefix", prefix.clone()),
-                ("follow", follow.then(|| "true".to_owned())),
+                ("from", self.parameters.from.map(|from| from.to_string())),
+                ("cursor", self.parameters.cursor.clone()),
+                ("prefix", self.parameters.prefix.clone()),
+                ("follow", self.parameters.follow.then(|| "true".to_owned())),
             ]);
             let request = HttpRequest::get(format!("{}{query}", self.path));
             match next_record::<RowChange>(&self.http, &mut self.lines, &request).await? {
@@ -356,29 +342,22 @@ async fn next_of<T: DeserializeOwned>(http: &Http, lines: &mut Option<Lines>) ->
     let Some(current) = lines else {
         return Ok(Record::Broken);
     };
-    let line = loop {
+    let record = loop {
         match next_with_timeout(http, current.next_or_empty()).await? {
             Record::Some(line) if line.is_empty() => {}
-            Record::Some(line) => break line,
-            Record::End => {
-                *lines = None;
-                return Ok(Record::End);
+            Record::Some(line) => {
+                let parsed = serde_json::from_slice(&line).map_err(|error| Error::Unreadable {
+                    address: current.address().to_owned(),
+                    what: format!("cannot parse a record: {error}"),
+                });
+                break parsed.map(Record::Some);
             }
-            Record::Broken => {
-                *lines = None;
-                return Ok(Record::Broken);
-            }
+            Record::End => break Ok(Record::End),
+            Record::Broken => break Ok(Record::Broken),
         }
     };
-    match serde_json::from_slice(&line) {
-        Ok(record) => Ok(Record::Some(record)),
-        Err(error) => {
-            let address = current.address().to_owned();
-            *lines = None;
-            Err(Error::Unreadable {
-                address,
-                what: format!("cannot parse a record: {error}"),
-            })
-        }
+    if !matches!(record, Ok(Record::Some(_))) {
+        *lines = None;
     }
+    record
 }

@@ -13,6 +13,8 @@ const SMALL: usize = 4 << 10;
 /// Limits the number and the total size of the requests in flight.
 #[derive(Debug)]
 pub(crate) struct InFlightLimiter {
+    environment: Environment,
+    options: Options,
     count: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
 }
@@ -25,23 +27,19 @@ pub(crate) struct Permits {
 }
 
 impl InFlightLimiter {
-    pub(crate) fn new(options: &Options) -> InFlightLimiter {
+    pub(crate) fn new(environment: Environment, options: Options) -> InFlightLimiter {
         InFlightLimiter {
             count: Arc::new(Semaphore::new(options.in_flight_max)),
             bytes: Arc::new(Semaphore::new(limits::IN_FLIGHT_BYTES_MAX / UNIT)),
+            environment,
+            options,
         }
     }
 
     /// Waits until permits are available for `count` requests with a total size of `bytes`. Request permits are always
     /// acquired before byte permits, so callers cannot deadlock.
-    pub(crate) async fn reserve(
-        &self,
-        count: usize,
-        bytes: usize,
-        deadline: Instant,
-        environment: &Environment,
-        options: &Options,
-    ) -> Result<Permits, Error> {
+    pub(crate) async fn reserve(&self, count: usize, bytes: usize, deadline: Instant) -> Result<Permits, Error> {
+        let (environment, options) = (&self.environment, &self.options);
         let full = |what: String| {
             Error::Unavailable(format!(
                 "{what} remained in flight for {} ms: send fewer requests at a time",
@@ -77,8 +75,5 @@ async fn acquire(
     let left = deadline - environment.clock.now();
     // Box the slow path, which is rarely needed and would enlarge the future of every request.
     let acquiring = Box::pin(semaphore.clone().acquire_many_owned(count));
-    match Box::pin(timeout(environment, left, acquiring)).await {
-        Ok(Ok(permit)) => Some(permit),
-        Ok(Err(_)) | Err(_) => None,
-    }
+    Box::pin(timeout(environment, left, acquiring)).await.ok()?.ok()
 }

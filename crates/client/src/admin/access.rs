@@ -2,7 +2,7 @@
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, RetryPolicy, escape, query_string};
+use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Planned, RefusedList,
     RoleList, RoleRequest, TlsInfo, TlsRequest, TokenCreated, TokenList, TokenRequest,
@@ -22,7 +22,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn require_credentials(&self, required: bool) -> Result<AccessChanged, Error> {
-        self.put("/v1/access", &AccessRequest { required }).await
+        let request = HttpRequest::put("/v1/access", "").json(&AccessRequest { required })?;
+        self.http.call(request).await
     }
 
     /// Checks whether a principal has a permission, and returns the reason.
@@ -54,7 +55,7 @@ impl Admin {
     pub async fn recover_access(&self, secret: &str) -> Result<AccessRecovery, Error> {
         let request = HttpRequest::post("/v1/access/recover", "");
         let request = request.header("authorization", format!("Seachange-Owner {secret}"));
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 
     /// Lists all roles, with their grants and holders.
@@ -70,8 +71,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn set_role(&self, role: &str, grants: Vec<String>) -> Result<AccessChanged, Error> {
-        self.put(&format!("/v1/roles/{}", escape(role)), &RoleRequest { grants })
-            .await
+        let request = HttpRequest::put(format!("/v1/roles/{}", escape(role)), "");
+        self.http.call(request.json(&RoleRequest { grants })?).await
     }
 
     /// Deletes a role. Its holders lose its grants.
@@ -80,7 +81,7 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn remove_role(&self, role: &str) -> Result<AccessChanged, Error> {
         let request = HttpRequest::delete(format!("/v1/roles/{}", escape(role)));
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 
     /// Grants a role to a principal or to `group:NAME` if `is_granted` is true, and revokes it otherwise.
@@ -94,7 +95,7 @@ impl Admin {
         } else {
             HttpRequest::delete(path)
         };
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 
     /// Lists all tokens. The cluster does not know their secrets.
@@ -119,7 +120,7 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn revoke_token(&self, id: &str) -> Result<AccessChanged, Error> {
         let request = HttpRequest::delete(format!("/v1/tokens/{}", escape(id)));
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 
     /// Returns the cluster's TLS settings and the responding node's certificates.
@@ -135,17 +136,6 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn plan_tls(&self, parameters: &TlsRequest) -> Result<Planned, Error> {
-        let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest {
-            repeat: RetryPolicy::IfNotDone,
-            ..HttpRequest::post("/v1/tls", body).header("content-type", "application/json")
-        };
-        self.http.send(&request).await?.json()
-    }
-
-    async fn put<T: serde::de::DeserializeOwned>(&self, path: &str, body: &impl serde::Serialize) -> Result<T, Error> {
-        let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::put(path, body).header("content-type", "application/json");
-        self.http.send(&request).await?.json()
+        self.http.post_json("/v1/tls", parameters).await
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, RetryPolicy, escape};
+use crate::http::escape;
 use crate::wire::{Code, DryRun, ExtendedPlanRequest, InternalCommands, Planned};
 
 impl Admin {
@@ -19,11 +19,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn dry_run_extended(&self, plan: &ExtendedPlanRequest) -> Result<DryRun, Error> {
-        let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post("/v1/changes/dry-run", body)
-            .header("content-type", "application/json")
-            .repeat(RetryPolicy::Freely);
-        self.http.send(&request).await?.json()
+        self.http.post_idempotent("/v1/changes/dry-run", plan).await
     }
 
     /// Returns the internal commands of each version of an application.

@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, RetryPolicy, escape, query_string};
+use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{
     HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled, MigrationList, MigrationRequest,
     MigrationRows, MigrationRowsTaken, MigrationStep, Planned, RangeDigest, RangeParameters, ReopenRequest, StepTaken,
@@ -60,9 +60,8 @@ impl Admin {
             ("until", parameters.until.clone()),
         ]);
         let (application, table) = (escape(application), escape(table));
-        self.http
-            .get_json(&format!("/v1/apps/{application}/tables/{table}/digest{query}"))
-            .await
+        let path = format!("/v1/apps/{application}/tables/{table}/digest{query}");
+        self.http.get_json(&path).await
     }
 
     /// Returns which cluster serves this cluster's clients.
@@ -78,9 +77,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn hand_over(&self, parameters: &HandoverRequest) -> Result<HandoverDecided, Error> {
-        let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post("/v1/handover", body).header("content-type", "application/json");
-        self.http.send(&request.repeat(RetryPolicy::Freely)).await?.json()
+        self.http.post_idempotent("/v1/handover", parameters).await
     }
 
     /// Returns one page of the sessions, consumers and timers of a cluster that is fenced for a takeover. The page

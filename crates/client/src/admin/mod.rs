@@ -8,8 +8,6 @@ mod topic;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use environment::Environment;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::feeds::{ChangeWatch, Events, RowChanges, Watch};
@@ -73,12 +71,8 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn status(&self) -> Result<Status, Error> {
         let status: Status = self.http.get_json("/v1/status").await?;
-        let members: Vec<String> = status
-            .members
-            .iter()
-            .map(|member| member.http_address.clone())
-            .collect();
-        self.http.learn(&members);
+        let addresses = status.members.iter().map(|member| member.http_address.clone());
+        self.http.learn(&addresses.collect::<Vec<_>>());
         Ok(status)
     }
 
@@ -104,12 +98,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn snapshot(&self) -> Result<(String, SnapshotRecord), Error> {
-        let response = self
-            .http
-            .send(&HttpRequest::post("/v1/snapshots", Bytes::new()))
-            .await?;
-        let address = response.address.clone();
-        Ok((address, response.json()?))
+        let response = self.http.send(&HttpRequest::post("/v1/snapshots", "")).await?;
+        Ok((response.address.clone(), response.json()?))
     }
 
     /// Returns a chunk of a snapshot file, starting at byte `from`. The result is empty at the end of the file.
@@ -165,10 +155,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn verify(&self) -> Result<VerifyRecord, Error> {
-        self.http
-            .send(&HttpRequest::post("/v1/verify", Bytes::new()))
-            .await?
-            .json()
+        self.http.call(HttpRequest::post("/v1/verify", "")).await
     }
 
     /// Lists all applications.
@@ -245,14 +232,10 @@ impl Admin {
     pub async fn change_setting(&self, name: &str, value: Option<u64>) -> Result<SettingChanged, Error> {
         let path = format!("/v1/settings/{}", escape(name));
         let request = match value {
-            Some(value) => {
-                let body =
-                    serde_json::to_vec(&SettingRequest { value }).map_err(|error| Error::Invalid(error.to_string()))?;
-                HttpRequest::put(path, body).header("content-type", "application/json")
-            }
+            Some(value) => HttpRequest::put(path, "").json(&SettingRequest { value })?,
             None => HttpRequest::delete(path),
         };
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 
     /// Returns the cluster's level and the blockers of the next level.
@@ -301,10 +284,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn hold_level(&self) -> Result<LevelDecided, Error> {
-        self.http
-            .send(&HttpRequest::post("/v1/level/hold", Vec::new()))
-            .await?
-            .json()
+        self.http.call(HttpRequest::post("/v1/level/hold", "")).await
     }
 
     /// Releases the hold, so that the level can rise again.
@@ -312,10 +292,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn release_level(&self) -> Result<LevelDecided, Error> {
-        self.http
-            .send(&HttpRequest::post("/v1/level/release", Vec::new()))
-            .await?
-            .json()
+        self.http.call(HttpRequest::post("/v1/level/release", "")).await
     }
 
     /// Returns the node's description of an error code.
@@ -419,7 +396,7 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn purge_app(&self, app: &str) -> Result<ApplicationPurged, Error> {
         let path = format!("/v1/apps/{}/purge", escape(app));
-        self.http.send(&HttpRequest::post(path, Vec::new())).await?.json()
+        self.http.call(HttpRequest::post(path, "")).await
     }
 
     /// Deletes one batch of rows from a table that the active version does not declare. The last batch also deletes the
@@ -429,7 +406,7 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn purge_table(&self, app: &str, table: &str) -> Result<TablePurged, Error> {
         let path = format!("/v1/apps/{}/tables/{}/purge", escape(app), escape(table));
-        self.http.send(&HttpRequest::post(path, Vec::new())).await?.json()
+        self.http.call(HttpRequest::post(path, "")).await
     }
 
     /// Returns the effects that a plan would have, without writing anything.
@@ -437,11 +414,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn dry_run(&self, plan: &PlanRequest) -> Result<DryRun, Error> {
-        let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post("/v1/changes/dry-run", body)
-            .header("content-type", "application/json")
-            .repeat(RetryPolicy::Freely);
-        self.http.send(&request).await?.json()
+        self.http.post_idempotent("/v1/changes/dry-run", plan).await
     }
 
     /// Lists changes of every kind, with their common fields. A node of the first release has only application changes.
@@ -543,9 +516,8 @@ impl Admin {
     ) -> Result<RowAnswer, Error> {
         let query = query_string(&[("consistency", Some(consistency.to_string()))]);
         let (application, table, key) = (escape(application), escape(table), escape(key));
-        self.http
-            .get_json(&format!("/v1/apps/{application}/tables/{table}/rows/{key}{query}"))
-            .await
+        let path = format!("/v1/apps/{application}/tables/{table}/rows/{key}{query}");
+        self.http.get_json(&path).await
     }
 
     /// Stores a blob of up to 16 MiB, to which a command of the application can then refer.
@@ -555,7 +527,7 @@ impl Admin {
     pub async fn store_blob(&self, application: &str, media: &str, bytes: impl Into<Bytes>) -> Result<Blob, Error> {
         let path = format!("/v1/apps/{}/blobs", escape(application));
         let request = HttpRequest::post(path, bytes);
-        self.http.send(&request.header("content-type", media)).await?.json()
+        self.http.call(request.header("content-type", media)).await
     }
 
     /// Returns the blob to which a field of a row refers.
@@ -593,9 +565,8 @@ impl Admin {
             ("consistency", Some(parameters.consistency.to_string())),
         ]);
         let (application, table) = (escape(application), escape(table));
-        self.http
-            .get_json(&format!("/v1/apps/{application}/tables/{table}/rows{query}"))
-            .await
+        let path = format!("/v1/apps/{application}/tables/{table}/rows{query}");
+        self.http.get_json(&path).await
     }
 
     /// Returns a page of rows in the order of a secondary index.
@@ -641,7 +612,7 @@ impl Admin {
         } else {
             HttpRequest::delete(path)
         };
-        self.http.send(&request.repeat(RetryPolicy::Freely)).await?.json()
+        self.http.call(request.repeat(RetryPolicy::Freely)).await
     }
 
     /// Returns a page of an application's timers, which are the commands that it has scheduled for later.
@@ -649,14 +620,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn timers(&self, application: &str, parameters: &TimersParameters) -> Result<Rows, Error> {
-        let query = query_string(&[
-            ("limit", parameters.limit.map(|limit| limit.to_string())),
-            ("cursor", parameters.cursor.clone()),
-            ("consistency", Some(parameters.consistency.to_string())),
-        ]);
-        self.http
-            .get_json(&format!("/v1/apps/{}/timers{query}", escape(application)))
-            .await
+        let path = format!("/v1/apps/{}/timers{}", escape(application), timers_query(parameters));
+        self.http.get_json(&path).await
     }
 
     /// Runs a query of an application.
@@ -672,10 +637,8 @@ impl Admin {
     ) -> Result<QueryReply, Error> {
         let parameters = query_string(&[("consistency", Some(consistency.to_string()))]);
         let path = format!("/v1/apps/{}/queries/{}{parameters}", escape(application), escape(query));
-        self.http
-            .send(&HttpRequest::post(path, payload).repeat(RetryPolicy::Freely))
-            .await?
-            .json()
+        let request = HttpRequest::post(path, payload).repeat(RetryPolicy::Freely);
+        self.http.call(request).await
     }
 
     /// Reads a stream's events from offset `from`. With `follow`, it also waits for new events. Connects on the first
@@ -704,11 +667,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn trim_stream(&self, stream: &str, before: u64) -> Result<StreamTrimmed, Error> {
-        let body = serde_json::to_vec(&TrimRequest { before }).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post(format!("/v1/streams/{}/trim", escape(stream)), body)
-            .header("content-type", "application/json")
-            .repeat(RetryPolicy::Freely);
-        self.http.send(&request).await?.json()
+        let path = format!("/v1/streams/{}/trim", escape(stream));
+        self.http.post_idempotent(&path, &TrimRequest { before }).await
     }
 
     /// Lists all named consumers.
@@ -743,20 +703,8 @@ impl Admin {
         } else {
             RetryPolicy::Freely
         };
-        self.put_json(consumer_path(stream, name), commit, repeat).await
-    }
-
-    async fn put_json<T: DeserializeOwned>(
-        &self,
-        path: String,
-        body: &impl Serialize,
-        repeat: RetryPolicy,
-    ) -> Result<T, Error> {
-        let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::put(path, body)
-            .header("content-type", "application/json")
-            .repeat(repeat);
-        self.http.send(&request).await?.json()
+        let request = HttpRequest::put(consumer_path(stream, name), "").json(commit)?;
+        self.http.call(request.repeat(repeat)).await
     }
 
     /// Pins a consumer to one version of its stream's events. With `None`, the consumer receives events as they were
@@ -771,8 +719,8 @@ impl Admin {
         event_version: Option<u16>,
     ) -> Result<ConsumerPinned, Error> {
         let path = format!("{}/event-version", consumer_path(stream, name));
-        self.put_json(path, &PinRequest { event_version }, RetryPolicy::Freely)
-            .await
+        let request = HttpRequest::put(path, "").json(&PinRequest { event_version })?;
+        self.http.call(request).await
     }
 
     /// Deletes a consumer.
@@ -781,10 +729,18 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn remove_consumer(&self, stream: &str, name: &str) -> Result<ConsumerRemoved, Error> {
         let request = HttpRequest::delete(consumer_path(stream, name));
-        self.http.send(&request).await?.json()
+        self.http.call(request).await
     }
 }
 
 fn consumer_path(stream: &str, name: &str) -> String {
     format!("/v1/streams/{}/consumers/{}", escape(stream), escape(name))
+}
+
+fn timers_query(parameters: &TimersParameters) -> String {
+    query_string(&[
+        ("limit", parameters.limit.map(|limit| limit.to_string())),
+        ("cursor", parameters.cursor.clone()),
+        ("consistency", Some(parameters.consistency.to_string())),
+    ])
 }

@@ -1,8 +1,8 @@
 //! Pending and failed timers.
 
-use super::Admin;
+use super::{Admin, timers_query};
 use crate::Error;
-use crate::http::{escape, query_string};
+use crate::http::escape;
 use crate::wire::{ApplicationUsage, Rows, TimerKeys, TimersParameters, TimersResolved};
 
 impl Admin {
@@ -20,11 +20,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn failed_timers(&self, application: &str, parameters: &TimersParameters) -> Result<Rows, Error> {
-        let query = query_string(&[
-            ("limit", parameters.limit.map(|limit| limit.to_string())),
-            ("cursor", parameters.cursor.clone()),
-            ("consistency", Some(parameters.consistency.to_string())),
-        ]);
+        let query = timers_query(parameters);
         let path = format!("/v1/apps/{}/timers/failed{query}", escape(application));
         self.http.get_json(&path).await
     }

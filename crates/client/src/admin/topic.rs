@@ -4,7 +4,7 @@ use hyper::Method;
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, RetryPolicy, escape};
+use crate::http::{HttpRequest, escape};
 use crate::wire::{TopicChanged, TopicList, TopicRequest};
 
 impl Admin {
@@ -21,7 +21,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn create_topic(&self, name: &str, parameters: &TopicRequest) -> Result<TopicChanged, Error> {
-        self.change_topic(Method::POST, name, Some(parameters)).await
+        self.http.post_json(&topic_path(name), parameters).await
     }
 
     /// Adds partitions to a topic, or changes its configuration.
@@ -29,7 +29,9 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn alter_topic(&self, name: &str, parameters: &TopicRequest) -> Result<TopicChanged, Error> {
-        self.change_topic(Method::PATCH, name, Some(parameters)).await
+        let mut request = HttpRequest::post(topic_path(name), "").json(parameters)?;
+        request.method = Method::PATCH;
+        self.http.call(request).await
     }
 
     /// Deletes a topic, with its records and committed offsets.
@@ -37,25 +39,11 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn delete_topic(&self, name: &str) -> Result<TopicChanged, Error> {
-        self.change_topic(Method::DELETE, name, None).await
+        let request = HttpRequest::delete(topic_path(name)).header("content-type", "application/json");
+        self.http.call(request).await
     }
+}
 
-    async fn change_topic(
-        &self,
-        method: Method,
-        name: &str,
-        parameters: Option<&TopicRequest>,
-    ) -> Result<TopicChanged, Error> {
-        let body = parameters
-            .map(serde_json::to_vec)
-            .transpose()
-            .map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post(format!("/v1/topics/{}", escape(name)), body.unwrap_or_default());
-        let request = HttpRequest {
-            method,
-            repeat: RetryPolicy::IfNotDone,
-            ..request.header("content-type", "application/json")
-        };
-        self.http.send(&request).await?.json()
-    }
+fn topic_path(name: &str) -> String {
+    format!("/v1/topics/{}", escape(name))
 }

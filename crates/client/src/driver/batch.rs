@@ -73,14 +73,9 @@ impl Batch {
 
     /// Releases the batch's permits and wakes the caller.
     pub(super) fn complete(self) {
-        let NewBatch {
-            permits: positions,
-            responder,
-            ..
-        } = self.request;
-        drop(positions);
+        drop(self.request.permits);
         // The caller may have dropped its future.
-        let _ = responder.send(self.outcomes);
+        let _ = self.request.responder.send(self.outcomes);
     }
 
     fn position(&self, ticket: Ticket) -> Option<usize> {

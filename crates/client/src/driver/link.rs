@@ -145,8 +145,7 @@ pub(super) async fn run_connect(
 ) {
     let event = match timeout(&environment, limits::CONNECT, connect(&environment, &address, hello)).await {
         Ok(Ok(established)) => Event::Connected(id, established),
-        Ok(Err(LinkError::Lost(reason))) => Event::Lost(id, reason),
-        Ok(Err(LinkError::Rejected(problem))) => Event::Rejected(id, problem),
+        Ok(Err(error)) => error.into_event(id),
         Err(_) => Event::Lost(id, format!("no connection within {} ms", limits::CONNECT.as_millis())),
     };
     // The send fails only if the client has been dropped.
@@ -180,35 +179,32 @@ impl LinkError {
     }
 }
 
-impl From<String> for LinkError {
-    fn from(reason: String) -> Self {
-        LinkError::Lost(reason)
+impl<E: std::error::Error> From<E> for LinkError {
+    fn from(error: E) -> Self {
+        LinkError::Lost(error.to_string())
     }
 }
 
 async fn connect(environment: &Environment, address: &str, hello: Hello) -> Result<Established, LinkError> {
-    let text = |error: std::io::Error| error.to_string();
-    let mut stream = environment.network.connect(address).await.map_err(text)?;
+    let mut stream = environment.network.connect(address).await?;
     let mut first = frames::MAGIC.to_vec();
-    FromClient::Hello(hello)
-        .encode(0, &mut first)
-        .map_err(|error| error.to_string())?;
-    stream.write_all(&first).await.map_err(text)?;
-    stream.flush().await.map_err(text)?;
+    FromClient::Hello(hello).encode(0, &mut first)?;
+    stream.write_all(&first).await?;
+    stream.flush().await?;
     let mut rest = BytesMut::new();
     loop {
-        if let Some(raw) = frames::decode(&mut rest).map_err(|error| error.to_string())? {
+        if let Some(raw) = frames::decode(&mut rest)? {
             let hello = decode_hello_response(&raw)?;
             return Ok(Established { stream, rest, hello });
         }
-        if stream.read_buf(&mut rest).await.map_err(text)? == 0 {
+        if stream.read_buf(&mut rest).await? == 0 {
             return Err(LinkError::Lost("the connection was closed during the handshake".into()));
         }
     }
 }
 
 fn decode_hello_response(raw: &frames::RawFrame) -> Result<HelloAnswer, LinkError> {
-    match FromServer::decode(raw).map_err(|error| error.to_string())? {
+    match FromServer::decode(raw)? {
         FromServer::HelloAnswer(response)
             if (frames::VERSION_MIN..=frames::VERSION_MAX).contains(&response.version) =>
         {
@@ -261,9 +257,8 @@ async fn run_reader(
 
 /// Decodes all complete frames in the buffer. Fails on an error that applies to the whole connection.
 fn decode_all(buffer: &mut BytesMut, responses: &mut Vec<(u64, FromServer)>) -> Result<(), LinkError> {
-    let lost = |error: frames::FrameError| LinkError::Lost(error.to_string());
-    while let Some(raw) = frames::decode(buffer).map_err(lost)? {
-        let response = FromServer::decode(&raw).map_err(lost)?;
+    while let Some(raw) = frames::decode(buffer)? {
+        let response = FromServer::decode(&raw)?;
         match response {
             FromServer::Error(error) if raw.correlation == 0 => return Err(LinkError::from_server(error)),
             FromServer::HelloAnswer(_) => {

@@ -17,9 +17,8 @@ use environment::{BoxFuture, Environment, Instant};
 
 use crate::addresses::Addresses;
 use crate::counters::Counters;
-use crate::wire::Code;
-use crate::wire::Problem;
 use crate::wire::frames::{self, FromClient, FromServer, Hello, Secret};
+use crate::wire::{Code, Problem};
 use crate::{Error, Options, limits};
 
 use batch::Batch;
@@ -274,7 +273,7 @@ impl Driver {
             Route::Connecting(connecting, address) if *connecting == id => address.clone(),
             Route::Connecting(..) | Route::None(_) | Route::Linked(_) => return,
         };
-        self.counters.connects.add();
+        self.counters.connects.increment();
         if self.cluster.is_some_and(|cluster| cluster != established.hello.cluster) {
             self.addresses.unusable(&address, now);
             return self.fail_route(format!("{address} now belongs to a different cluster"), now);
@@ -289,7 +288,7 @@ impl Driver {
         {
             // Redirect to the leader now, which is cheaper than having requests rejected first.
             self.hops += 1;
-            self.counters.leader_moves.add();
+            self.counters.leader_moves.increment();
             self.route = Route::None(now);
             return;
         }
@@ -308,13 +307,11 @@ impl Driver {
     }
 
     fn lost(&mut self, id: LinkId, reason: String, now: Instant) {
-        match &self.route {
-            Route::Connecting(connecting, address) if *connecting == id => {
-                let address = address.clone();
-                self.addresses.unreachable(&address, now);
-                return self.fail_route(format!("{address}: {reason}"), now);
-            }
-            Route::Connecting(..) | Route::None(_) | Route::Linked(_) => {}
+        if let Route::Connecting(connecting, address) = &self.route
+            && *connecting == id
+        {
+            self.addresses.unreachable(address, now);
+            return self.fail_route(format!("{address}: {reason}"), now);
         }
         let Some(link) = self.links.remove(&id) else {
             return;
@@ -322,7 +319,7 @@ impl Driver {
         let reason = format!("{}: {reason}", link.address);
         if self.route == Route::Linked(id) {
             if link.outstanding > 0 {
-                self.counters.disconnects.add();
+                self.counters.disconnects.increment();
             }
             self.addresses.unreachable(&link.address, now);
             self.fail_route(reason.clone(), now);
@@ -343,11 +340,7 @@ impl Driver {
     fn handle_rejection(&mut self, id: LinkId, problem: &Problem, now: Instant) {
         self.lost(id, problem.detail.clone(), now);
         for (_, ticket) in std::mem::take(&mut self.deadlines) {
-            let tickets: Vec<Ticket> = match self.batches.get(&ticket).map(Batch::tickets) {
-                Some(tickets) => tickets.collect(),
-                None => vec![ticket],
-            };
-            for ticket in tickets {
+            for ticket in self.tickets_of_caller(ticket) {
                 if self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
                     self.finish(ticket, Err(Error::OutcomeUnknown(problem.detail.clone())))
                 } else {
@@ -355,6 +348,11 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// Returns the tickets of the batch that begins with `first`, or else only that ticket.
+    fn tickets_of_caller(&self, first: Ticket) -> std::ops::Range<Ticket> {
+        self.batches.get(&first).map_or(first..first + 1, Batch::tickets)
     }
 
     /// Handles an attempt that ended without a response.
@@ -367,12 +365,8 @@ impl Driver {
         if pending.is_idempotent() {
             self.make_ready(ticket);
         } else {
-            self.finish(
-                ticket,
-                Err(Error::OutcomeUnknown(format!(
-                    "{reason}; the request has no session, so it is not retried"
-                ))),
-            );
+            let reason = format!("{reason}; the request has no session, so it is not retried");
+            self.finish(ticket, Err(Error::OutcomeUnknown(reason)));
         }
     }
 
@@ -397,9 +391,8 @@ impl Driver {
             if !self.last_error.is_empty() {
                 reason = format!("{reason}; the last error was: {}", self.last_error);
             }
-            match self.batches.get(&ticket).map(Batch::tickets) {
-                Some(tickets) => tickets.for_each(|ticket| self.time_out(ticket, reason.clone())),
-                None => self.time_out(ticket, reason),
+            for ticket in self.tickets_of_caller(ticket) {
+                self.time_out(ticket, reason.clone());
             }
         }
     }
@@ -491,9 +484,9 @@ impl Driver {
                 }
                 pending.link = Some(id);
                 if pending.caller.is_some() {
-                    self.counters.attempts.add();
+                    self.counters.attempts.increment();
                     if pending.attempts > 0 {
-                        self.counters.retries.add();
+                        self.counters.retries.increment();
                     }
                 }
                 pending.attempts += 1;

@@ -173,13 +173,8 @@ impl Pending {
 
     /// Returns whether the request is safe to retry even if an earlier attempt was applied.
     pub(super) fn is_idempotent(&self) -> bool {
-        match (self.kind, self.frame.as_deref()) {
-            (Kind::SessionForCaller | Kind::SessionForClient | Kind::Own | Kind::Read, _) => true,
-            (Kind::Forwarded, Some(FromClient::Submit(submit))) => submit.claim.is_some(),
-            (Kind::Forwarded, Some(FromClient::Hello(_) | FromClient::OpenSession | FromClient::Get(_)) | None) => {
-                false
-            }
-        }
+        let has_key = matches!(self.frame.as_deref(), Some(FromClient::Submit(submit)) if submit.claim.is_some());
+        self.kind != Kind::Forwarded || has_key
     }
 
     /// Returns whether the request may have taken effect. Opening a session that is never used does not count as an

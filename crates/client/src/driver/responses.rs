@@ -77,7 +77,7 @@ impl Driver {
     fn session_opened(&mut self, id: LinkId, ticket: Ticket, kind: Kind, session: u64) {
         self.record_success(id);
         if kind == Kind::SessionForClient {
-            self.counters.sessions.add();
+            self.counters.sessions.increment();
             self.sessions.opened(session);
             self.opening = None;
         }
@@ -95,30 +95,21 @@ impl Driver {
             // The session belongs to the caller, which must decide what to do.
             return self.finish(ticket, Ok(Response::Reply(reply)));
         };
-        let in_doubt = pending.in_doubt;
         self.sessions.expired(slot.session);
-        if in_doubt {
+        if pending.in_doubt {
             let session = slot.session;
             let text = format!("session {session} has expired, and an earlier attempt got no response");
             return self.finish(ticket, Err(Error::OutcomeUnknown(text)));
         }
         self.sessions.finished(slot);
-        if let Some(pending) = self.requests.get_mut(&ticket) {
-            pending.slot = None;
-        }
+        pending.slot = None;
         self.delay(ticket, now);
     }
 
     fn handle_error(&mut self, id: LinkId, ticket: Ticket, error: ErrorAnswer, now: Instant) {
         if error.code == Code::SessionExpired {
-            return self.handle_expired_session(
-                ticket,
-                Reply {
-                    index: 0,
-                    outcome: Outcome::SessionExpired,
-                },
-                now,
-            );
+            let (index, outcome) = (0, Outcome::SessionExpired);
+            return self.handle_expired_session(ticket, Reply { index, outcome }, now);
         }
         self.last_error = format!("{} ({})", error.detail, error.code);
         let pending = self.requests.get(&ticket);
@@ -179,7 +170,7 @@ impl Driver {
             && *leader != address
             && self.addresses.follow(leader, now)
         {
-            self.counters.leader_moves.add();
+            self.counters.leader_moves.increment();
         }
         self.fail_route(format!("{address}: {} ({})", error.detail, error.code), now);
     }

@@ -1,7 +1,7 @@
 use bytes::BytesMut;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
+use super::lines::read_frame;
 use crate::Error;
 use crate::wire::{RecordBatch, whole_bytes};
 
@@ -38,20 +38,12 @@ impl Batches {
             if let Some(batch) = self.take_batch()? {
                 return Ok(Some(batch));
             }
-            match self.body.frame().await {
-                Some(Ok(frame)) => {
-                    if let Some(data) = frame.data_ref() {
-                        self.buffer.extend_from_slice(data);
-                    }
+            if !read_frame(&self.address, &mut self.body, &mut self.buffer).await? {
+                if self.buffer.is_empty() {
+                    return Ok(None);
                 }
-                Some(Err(error)) => return Err(Error::Unavailable(format!("{}: {error}", self.address))),
-                None if self.buffer.is_empty() => return Ok(None),
-                None => {
-                    let address = &self.address;
-                    return Err(Error::Unavailable(format!(
-                        "{address}: the response ended in the middle of a batch"
-                    )));
-                }
+                let reason = format!("{}: the response ended in the middle of a batch", self.address);
+                return Err(Error::Unavailable(reason));
             }
         }
     }
@@ -61,12 +53,10 @@ impl Batches {
             address: self.address.clone(),
             what: what.to_owned(),
         };
-        let Some(whole) = whole_bytes(&self.buffer).map_err(unreadable)? else {
+        let whole = whole_bytes(&self.buffer).map_err(unreadable)?;
+        let Some(whole) = whole.filter(|whole| *whole <= self.buffer.len()) else {
             return Ok(None);
         };
-        if self.buffer.len() < whole {
-            return Ok(None);
-        }
         let batch = self.buffer.split_to(whole).freeze();
         RecordBatch::open(&batch).map(Some).map_err(unreadable)
     }

@@ -19,6 +19,17 @@ pub(super) struct Failed {
     pub(super) reason: String,
 }
 
+impl Failed {
+    /// Returns the error for a request that is not retried.
+    pub(super) fn into_error(self) -> crate::Error {
+        if self.sent {
+            crate::Error::OutcomeUnknown(self.reason)
+        } else {
+            crate::Error::Unavailable(self.reason)
+        }
+    }
+}
+
 /// Sends one request to one address on a new connection, and waits for the response headers.
 pub(super) async fn exchange(
     environment: &Environment,
@@ -45,10 +56,8 @@ pub(super) async fn exchange(
         Ok(Err(error)) => return Err(failed(false, error.to_string())),
         Err(_) => return Err(late(false, "timed out while connecting")),
     };
-    let (mut sender, connection) = match http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await {
-        Ok(created) => created,
-        Err(error) => return Err(failed(false, error.to_string())),
-    };
+    let handshake = http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(|error| failed(false, error.to_string()))?;
     let (end, ended) = oneshot::channel();
     environment.spawn("client-http", async move {
         // The receiver has usually been dropped by now. Dropping a response body early also causes an error here, which

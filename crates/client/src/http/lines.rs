@@ -63,15 +63,7 @@ impl Lines {
                 self.searched = 0;
                 return Ok((!rest.is_empty()).then_some(rest));
             }
-            match self.body.frame().await {
-                Some(Ok(frame)) => {
-                    if let Some(data) = frame.data_ref() {
-                        self.buffer.extend_from_slice(data);
-                    }
-                }
-                Some(Err(error)) => return Err(Error::Unavailable(format!("{}: {error}", self.address))),
-                None => self.ended = true,
-            }
+            self.ended = !read_frame(&self.address, &mut self.body, &mut self.buffer).await?;
         }
     }
 
@@ -88,4 +80,14 @@ impl Lines {
         }
         Some(line)
     }
+}
+
+/// Appends the next frame of a response body to `buffer`. Returns `false` at the end of the body.
+pub(super) async fn read_frame(address: &str, body: &mut Incoming, buffer: &mut BytesMut) -> Result<bool, Error> {
+    let frame = body.frame().await.transpose();
+    let frame = frame.map_err(|error| Error::Unavailable(format!("{address}: {error}")))?;
+    if let Some(data) = frame.as_ref().and_then(|frame| frame.data_ref()) {
+        buffer.extend_from_slice(data);
+    }
+    Ok(frame.is_some())
 }

@@ -179,15 +179,13 @@ impl Http {
     /// otherwise.
     pub async fn send_to(&self, address: &str, request: &HttpRequest) -> Result<HttpResponse, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
-        let read = match self.exchange(address, request, deadline).await {
-            Ok(response) => self.read_whole(address, response, deadline).await,
-            Err(failed) => Err(failed),
-        };
-        match read {
-            Ok(response) => Ok(response),
-            Err(failed) if failed.sent => Err(Error::OutcomeUnknown(failed.reason)),
-            Err(failed) => Err(Error::Unavailable(failed.reason)),
-        }
+        let response = self
+            .exchange(address, request, deadline)
+            .await
+            .map_err(Failed::into_error)?;
+        self.read_whole(address, response, deadline)
+            .await
+            .map_err(Failed::into_error)
     }
 
     /// Sends a request once to the first configured address. Use this for requests that concern one specific node.
@@ -209,21 +207,16 @@ impl Http {
     /// See [`Http::send_to`].
     pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<ResponseStart, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
-        let started = match self.exchange(address, request, deadline).await {
-            Ok(response) if response.status().is_success() => {
-                return Ok(ResponseStart::Lines(Lines::new(
-                    address.to_owned(),
-                    response.into_body(),
-                )));
-            }
-            Ok(response) => self.read_whole(address, response, deadline).await,
-            Err(failed) => Err(failed),
-        };
-        match started {
-            Ok(response) => Ok(ResponseStart::Whole(response)),
-            Err(failed) if failed.sent => Err(Error::OutcomeUnknown(failed.reason)),
-            Err(failed) => Err(Error::Unavailable(failed.reason)),
+        let response = self
+            .exchange(address, request, deadline)
+            .await
+            .map_err(Failed::into_error)?;
+        if response.status().is_success() {
+            let lines = Lines::new(address.to_owned(), response.into_body());
+            return Ok(ResponseStart::Lines(lines));
         }
+        let response = self.read_whole(address, response, deadline).await;
+        response.map(ResponseStart::Whole).map_err(Failed::into_error)
     }
 
     /// Like [`Http::send`], but streams the body line by line.
@@ -290,8 +283,21 @@ impl Http {
     /// # Errors
     /// See [`Http::send`]. Returns [`Error::Unreadable`] if the response cannot be parsed.
     pub async fn post_json<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Error> {
-        let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
-        let request = HttpRequest::post(path, body).header("content-type", "application/json");
+        self.call(HttpRequest::post(path, "").json(body)?).await
+    }
+
+    /// Like [`Http::post_json`], for a request that is idempotent and can therefore always be retried.
+    pub(crate) async fn post_idempotent<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Error> {
+        let request = HttpRequest::post(path, "").json(body)?;
+        self.call(request.repeat(RetryPolicy::Freely)).await
+    }
+
+    /// Sends a request and parses the JSON response.
+    pub(crate) async fn call<T: DeserializeOwned>(&self, request: HttpRequest) -> Result<T, Error> {
         self.send(&request).await?.json()
     }
 
@@ -336,11 +342,10 @@ impl Http {
             (address, is_unconfirmed)
         };
         let clock = &self.environment.clock;
-        let until = match request.repeat {
-            RetryPolicy::Freely if request.is_read() => {
-                deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
-            }
-            RetryPolicy::Freely | RetryPolicy::IfNotDone => deadline,
+        let until = if request.is_read() {
+            deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
+        } else {
+            deadline
         };
         // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
         // another node.
@@ -379,11 +384,9 @@ impl Http {
     /// Checks that the node at `address` responds at all.
     async fn probe(&self, address: &str) -> Result<(), Failed> {
         let until = self.environment.clock.now() + limits::CONNECT;
-        match self.exchange(address, &HttpRequest::get("/healthz"), until).await {
-            Ok(_) => Ok(()),
-            // Only the probe was sent, not the caller's request.
-            Err(failed) => Err(Failed { sent: false, ..failed }),
-        }
+        let response = self.exchange(address, &HttpRequest::get("/healthz"), until).await;
+        // Only the probe was sent, not the caller's request.
+        response.map(drop).map_err(|failed| Failed { sent: false, ..failed })
     }
 
     fn handle_no_response(&self, request: &HttpRequest, address: &str, failed: Failed) -> Attempt {

@@ -1,6 +1,9 @@
 use bytes::Bytes;
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use serde::Serialize;
+
+use crate::Error;
 
 /// Every byte except the unreserved characters of RFC 3986, section 2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -67,6 +70,13 @@ impl HttpRequest {
             repeat: RetryPolicy::IfNotDone,
             ..HttpRequest::get(path)
         }
+    }
+
+    /// Sets the body to the JSON encoding of `body`.
+    pub(crate) fn json(mut self, body: &impl Serialize) -> Result<Self, Error> {
+        let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
+        self.body = body.into();
+        Ok(self.header("content-type", "application/json"))
     }
 
     /// Adds a header.

@@ -33,7 +33,6 @@ impl CodeSource {
 
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = CodeSource))]
 #[serde(deny_unknown_fields)]
 struct CodeSourceJson {
     #[serde(default, skip_serializing_if = "Option::is_none")]

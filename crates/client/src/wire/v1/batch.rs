@@ -66,7 +66,6 @@ pub struct BatchAnswer {
 
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = BatchAnswer))]
 struct BatchAnswerJson {
     /// The command's line number in the request, starting at 1.
     line: u64,

@@ -35,7 +35,6 @@ pub struct CommandReply {
 
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = CommandReply))]
 struct CommandReplyJson {
     index: u64,
     outcome: CommandOutcome,
@@ -102,7 +101,6 @@ pub struct QueryReply {
 
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = QueryReply))]
 struct QueryReplyJson {
     index: u64,
     outcome: QueryOutcome,

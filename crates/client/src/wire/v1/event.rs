@@ -49,7 +49,6 @@ pub struct EventRecord {
 
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = EventRecord))]
 struct EventJson {
     offset: u64,
     time_ms: u64,

@@ -117,13 +117,12 @@ impl From<RowChange> for RowChangeJson {
         let (shape, deleted) = (document.map(|(shape, _)| *shape), row.is_some() && document.is_none());
         let document = document.map(|(_, document)| content::value_of(document));
         let (document, document_base64) = document.unwrap_or_default();
-        let by = by.map(|by| (by.place, by.command, by.time_ms));
         RowChangeJson {
             cursor,
             index,
-            place: by.as_ref().map(|(position, ..)| *position),
-            time_ms: by.as_ref().map(|(.., time_ms)| *time_ms),
-            command: by.map(|(_, command, _)| command),
+            place: by.as_ref().map(|by| by.place),
+            time_ms: by.as_ref().map(|by| by.time_ms),
+            command: by.map(|by| by.command),
             key,
             key_base64,
             document,
