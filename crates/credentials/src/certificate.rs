@@ -74,7 +74,7 @@ impl Certificate {
             expires_ms: ms(validity.not_after.timestamp()),
             is_authority: parsed.is_ca(),
             is_servers: purposes.is_none_or(|purposes| purposes.value.server_auth || purposes.value.any),
-            fingerprint: fingerprint(der),
+            fingerprint: HEXLOWER.encode(&crate::hash(der)),
         })
     }
 
@@ -123,9 +123,4 @@ fn host(name: &GeneralName<'_>) -> Option<String> {
         }
         _ => None,
     }
-}
-
-fn fingerprint(der: &[u8]) -> String {
-    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, der);
-    HEXLOWER.encode(digest.as_ref())
 }

@@ -50,6 +50,11 @@ pub enum Error {
     NoAuthority,
 }
 
+/// Wraps an error from a TLS or certificate library.
+pub(crate) fn unusable(error: impl std::fmt::Display) -> Error {
+    Error::Unusable(error.to_string())
+}
+
 /// The paths of the TLS files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Files {

@@ -10,7 +10,7 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 
 use crate::certificate::{GROUP_URI, NODES_GROUP};
-use crate::files::{self, Error};
+use crate::files::{self, Error, unusable};
 use crate::tls_reloader::read_all;
 use crate::{Certificate, Files};
 
@@ -46,8 +46,8 @@ impl Authority {
         let mut parameters = parameters(name, days, now_ms)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(|error| unusable(&error))?;
-        let certificate = parameters.self_signed(&key).map_err(|error| unusable(&error))?;
+        let key = KeyPair::generate().map_err(unusable)?;
+        let certificate = parameters.self_signed(&key).map_err(unusable)?;
         Ok(Made {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
@@ -69,8 +69,8 @@ impl Authority {
             return Err(Error::Unusable(reason));
         }
         let key = files::private_key(key, &files::read(key)?)?;
-        let key = KeyPair::try_from(&key).map_err(|error| unusable(&error))?;
-        let issuer = Issuer::from_ca_cert_der(&found[0], key).map_err(|error| unusable(&error))?;
+        let key = KeyPair::try_from(&key).map_err(unusable)?;
+        let issuer = Issuer::from_ca_cert_der(&found[0], key).map_err(unusable)?;
         Ok(Authority { issuer, now_ms })
     }
 
@@ -96,9 +96,7 @@ impl Authority {
         let names = std::iter::once(name.to_owned()).chain(hosts.iter().cloned());
         let names: Vec<String> = names.collect();
         let mut parameters = parameters(name, days, self.now_ms)?;
-        parameters.subject_alt_names = CertificateParams::new(names)
-            .map_err(|error| unusable(&error))?
-            .subject_alt_names;
+        parameters.subject_alt_names = CertificateParams::new(names).map_err(unusable)?.subject_alt_names;
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         Ok(parameters)
     }
@@ -123,10 +121,8 @@ impl Authority {
     fn issue(&self, mut parameters: CertificateParams) -> Result<Made, Error> {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(|error| unusable(&error))?;
-        let certificate = parameters
-            .signed_by(&key, &self.issuer)
-            .map_err(|error| unusable(&error))?;
+        let key = KeyPair::generate().map_err(unusable)?;
+        let certificate = parameters.signed_by(&key, &self.issuer).map_err(unusable)?;
         Ok(Made {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
@@ -158,7 +154,7 @@ impl Files {
 
 fn parameters(name: &str, days: u32, now_ms: u64) -> Result<CertificateParams, Error> {
     let seconds = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
-    let now = OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| unusable(&error))?;
+    let now = OffsetDateTime::from_unix_timestamp(seconds).map_err(unusable)?;
     let mut parameters = CertificateParams::default();
     parameters.not_before = now - BACKDATE;
     parameters.not_after = now + Duration::days(i64::from(days.min(days_max())));
@@ -171,8 +167,4 @@ fn group(name: &str) -> Result<SanType, Error> {
     let uri = format!("{GROUP_URI}{name}").try_into();
     let uri = uri.map_err(|_| Error::Unusable(format!("{name:?} is not a valid group name: use ASCII characters")))?;
     Ok(SanType::URI(uri))
-}
-
-fn unusable(error: &dyn std::fmt::Display) -> Error {
-    Error::Unusable(error.to_string())
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::{BoxFuture, Clock, Environment, Instant, Listener, Network, Security, Stream, Welcomed};
+use environment::{AcceptedConnection, BoxFuture, Clock, Environment, Instant, Listener, Network, Security, Stream};
 use parking_lot::Mutex;
 
 use crate::peer_stream::PeerStream;
@@ -72,27 +72,19 @@ impl SecureNetwork {
             }
             return self.inner.connect(address).await;
         };
-        if self.plaintext() == Plaintext::Accepted && self.is_known_plaintext(address) {
-            return self
-                .inner
-                .connect(address)
-                .await
-                .map(|stream| self.while_allowed(stream));
-        }
-        let stream = self.inner.connect(address).await?;
-        match tls.connect(stream, address).await {
-            Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
-                self.remember(address);
-                self.inner
-                    .connect(address)
-                    .await
-                    .map(|stream| self.while_allowed(stream))
+        if self.plaintext() == Plaintext::Refused || !self.is_known_plaintext(address) {
+            let stream = self.inner.connect(address).await?;
+            match tls.connect(stream, address).await {
+                Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
+                    self.remember(address);
+                }
+                connected => return connected,
             }
-            connected => connected,
         }
+        Ok(while_allowed(tls, self.inner.connect(address).await?))
     }
 
-    async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<Welcomed> {
+    async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<AcceptedConnection> {
         let refused = |reason: &str| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let Some(tls) = &self.tls else {
             return Ok((stream, None));
@@ -105,7 +97,7 @@ impl SecureNetwork {
         } = tls.take(stream, Purpose::Nodes).await?;
         if !is_secure {
             return match self.plaintext() {
-                Plaintext::Accepted => Ok((self.while_allowed(stream), None)),
+                Plaintext::Accepted => Ok((while_allowed(tls, stream), None)),
                 Plaintext::Refused => Err(refused(
                     "it does not speak TLS, which this node requires of all members",
                 )),
@@ -127,18 +119,6 @@ impl SecureNetwork {
         }
     }
 
-    /// Wraps a plaintext connection so that it fails as soon as the cluster requires TLS.
-    fn while_allowed(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
-        match self.tls.clone() {
-            Some(tls) => Box::new(PeerStream {
-                stream,
-                tls,
-                proof: None,
-            }),
-            None => stream,
-        }
-    }
-
     fn is_known_plaintext(&self, address: &str) -> bool {
         let since = self.plaintext_addresses.lock().get(address).copied();
         since.is_some_and(|since| self.clock.now() - since < PLAINTEXT_CACHE_TTL)
@@ -152,6 +132,12 @@ impl SecureNetwork {
             addresses.insert(address.to_owned(), now);
         }
     }
+}
+
+/// Wraps a plaintext connection so that it fails as soon as the cluster requires TLS.
+fn while_allowed(tls: &Arc<TlsReloader>, stream: Box<dyn Stream>) -> Box<dyn Stream> {
+    let (tls, proof) = (tls.clone(), None);
+    Box::new(PeerStream { stream, tls, proof })
 }
 
 /// Returns whether a handshake error indicates that the remote side does not support TLS: it sent something else, or
@@ -180,7 +166,7 @@ impl Network for SecureNetwork {
         Box::pin(self.connect_securely(address))
     }
 
-    fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
+    fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<AcceptedConnection>> {
         Box::pin(self.accept_peer(stream))
     }
 

@@ -20,7 +20,7 @@ use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::explain::{Explaining, Remote, explained};
-use crate::files::Error;
+use crate::files::{Error, unusable};
 use crate::recent_clients::RecentClients;
 use crate::{Certificate, Files, Material, PeerNames, PrefixedStream, Proof, TLS_FIRST_BYTE};
 
@@ -340,10 +340,8 @@ impl TlsReloader {
             let reason = format!("{host:?} is not a valid host name for a certificate");
             io::Error::new(io::ErrorKind::InvalidInput, reason)
         })?;
-        let connected = TlsConnector::from(self.configs().outgoing.clone())
-            .connect(name, stream)
-            .await;
-        match connected {
+        let connector = TlsConnector::from(self.configs().outgoing.clone());
+        match connector.connect(name, stream).await {
             Ok(stream) => Ok(Box::new(Explaining(stream))),
             Err(error) => Err(explained(Remote::Server, error)),
         }
@@ -408,22 +406,21 @@ impl TlsReloader {
 
 impl TlsConfigs {
     fn of(material: &Material, security: &Security, clock: &Arc<dyn Clock>) -> Result<TlsConfigs, Error> {
-        let unusable = |error: &dyn fmt::Display| Error::Unusable(error.to_string());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let time = Arc::new(Time(clock.clone()));
         let authorities = trusted(material, security);
         let roots = roots(&authorities)?;
         let out = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(&error))?
+            .map_err(unusable)?
             .with_root_certificates(roots.clone());
-        let (mut out, mut own, mut clients, mut nodes) = match &material.key {
+        let (mut out, own, clients, nodes) = match &material.key {
             None => (out.with_no_client_auth(), None, None, None),
             Some(key) => {
                 let with_own = out.with_client_auth_cert(material.chain.clone(), key.clone_key());
                 let server = |purpose| server(material, &provider, &time, &roots, purpose);
                 (
-                    with_own.map_err(|error| unusable(&error))?,
+                    with_own.map_err(unusable)?,
                     material.chain.first().map(Certificate::read).transpose()?,
                     Some(server(Purpose::Clients)?),
                     Some(server(Purpose::Nodes)?),
@@ -432,16 +429,13 @@ impl TlsConfigs {
         };
         out.resumption = Resumption::in_memory_sessions(SESSION_CACHE_SIZE);
         // A client certificate cannot be used to accept connections.
-        if own.as_ref().is_some_and(|own: &Certificate| !own.is_servers) {
-            (clients, nodes) = (None, None);
-        }
-        let authorities = authorities.iter().map(Certificate::read);
+        let can_accept = own.as_ref().is_none_or(|own: &Certificate| own.is_servers);
         Ok(TlsConfigs {
-            clients: clients.take(),
-            nodes: nodes.take(),
+            clients: clients.filter(|_| can_accept),
+            nodes: nodes.filter(|_| can_accept),
             outgoing: Arc::new(out),
-            own: own.take(),
-            authorities: authorities.collect::<Result<_, _>>()?,
+            own,
+            authorities: read_all(&authorities)?,
         })
     }
 }
@@ -458,9 +452,7 @@ fn trusted(material: &Material, security: &Security) -> Vec<CertificateDer<'stat
 fn roots(authorities: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
-        roots
-            .add(authority.clone())
-            .map_err(|error| Error::Unusable(error.to_string()))?;
+        roots.add(authority.clone()).map_err(unusable)?;
     }
     Ok(Arc::new(roots))
 }
@@ -473,13 +465,11 @@ fn chain_verifier(
 ) -> Result<impl Fn(&[CertificateDer<'static>]) -> bool + use<>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(&trusted(material, security))?, provider);
-    let verifier = verifier.build().map_err(|error| Error::Unusable(error.to_string()))?;
+    let verifier = verifier.build().map_err(unusable)?;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(clock.wall_ms()));
     Ok(move |chain: &[CertificateDer<'static>]| {
-        let Some((own, intermediates)) = chain.split_first() else {
-            return false;
-        };
-        verifier.verify_client_cert(own, intermediates, now).is_ok()
+        let parts = chain.split_first();
+        parts.is_some_and(|(own, intermediates)| verifier.verify_client_cert(own, intermediates, now).is_ok())
     })
 }
 
@@ -490,7 +480,6 @@ fn server(
     roots: &Arc<RootCertStore>,
     purpose: Purpose,
 ) -> Result<Arc<ServerConfig>, Error> {
-    let unusable = |error: &dyn fmt::Display| Error::Unusable(error.to_string());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
     let verifier = match purpose {
         Purpose::Clients => verifier.allow_unauthenticated(),
@@ -499,10 +488,10 @@ fn server(
     let key = material.key.as_ref().ok_or(Error::Half)?;
     let mut config = ServerConfig::builder_with_details(provider.clone(), time.clone())
         .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(&error))?
-        .with_client_cert_verifier(verifier.build().map_err(|error| unusable(&error))?)
+        .map_err(unusable)?
+        .with_client_cert_verifier(verifier.build().map_err(unusable)?)
         .with_single_cert(material.chain.clone(), key.clone_key())
-        .map_err(|error| unusable(&error))?;
+        .map_err(unusable)?;
     config.session_storage = ServerSessionMemoryCache::new(SESSION_CACHE_SIZE);
     Ok(Arc::new(config))
 }
