@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::{Code, ServedBy};
+use client::wire::{Code, HandoverRecord, ServedBy};
 use client::{Admin, Options};
 use edge::gateway::{ClusterLocation, ClusterLocator};
 use environment::Environment;
@@ -47,8 +47,13 @@ impl PollingLocator {
         loop {
             self.environment.sleep(POLL_INTERVAL).await;
             let last = self.locate();
-            // The configured nodes may no longer exist.
-            let addresses = [self.seeds.as_slice(), last.addresses.as_slice()].concat();
+            // Prefer the serving cluster, because the configured nodes may hang or no longer exist. Once it fails, prefer
+            // the configured nodes, whose cluster may serve again.
+            let addresses = if last.is_responding {
+                [last.addresses.as_slice(), self.seeds.as_slice()].concat()
+            } else {
+                [self.seeds.as_slice(), last.addresses.as_slice()].concat()
+            };
             let next = match find(&self.environment, addresses).await {
                 Ok(next) => {
                     if last.is_responding && !next.is_responding {
@@ -84,20 +89,22 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
     for _ in 0..HOPS_MAX {
         let options = Options::new(addresses).named("gateway").deadline(POLL_TIMEOUT);
         let admin = Admin::new(environment.clone(), options)?;
-        // A cluster without a leader cannot report a handover. The gateway then waits for that cluster.
-        let has_quorum = match admin.handover().await {
-            Ok(record) if record.served_by == ServedBy::Another => {
-                addresses = record.addresses;
+        let mut handover = admin.handover().await;
+        if let Some(successor) = successor(&handover) {
+            addresses = successor;
+            continue;
+        }
+        let status = admin.status().await?;
+        // Unresponsive nodes may have used up the first request's deadline.
+        if !has_quorum(&handover)
+            && let Some(Ok(leader)) = status.leader_http.as_ref().map(|leader| admin.at(leader))
+        {
+            handover = leader.handover().await;
+            if let Some(successor) = successor(&handover) {
+                addresses = successor;
                 continue;
             }
-            Ok(_) => true,
-            // Other errors say nothing about the quorum: for example, release 0.1.0 does not have the route.
-            Err(error) => !matches!(
-                error.code(),
-                Code::NoLeader | Code::NotLeader | Code::ReadUnconfirmed | Code::Unavailable | Code::OutcomeUnknown
-            ),
-        };
-        let status = admin.status().await?;
+        }
         let cluster = u64::from_str_radix(&status.cluster, 16)
             .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
         // List the leader first, because the gateway's clients cannot connect to the leader directly.
@@ -107,9 +114,24 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
         return Ok(ClusterLocation {
             cluster: ClusterId(cluster),
             addresses: leader.clone().into_iter().chain(others).collect(),
-            is_responding: has_quorum,
+            is_responding: has_quorum(&handover),
         });
     }
     let reason = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
     Err(client::Error::Unavailable(reason))
+}
+
+/// Returns the addresses of the cluster that has taken over, if any.
+fn successor(handover: &Result<HandoverRecord, client::Error>) -> Option<Vec<String>> {
+    let record = handover.as_ref().ok()?;
+    (record.served_by == ServedBy::Another).then(|| record.addresses.clone())
+}
+
+/// Returns `false` if the request failed for lack of a leader with a quorum. The gateway then waits for that cluster.
+/// Other errors say nothing about the quorum: for example, release 0.1.0 does not have the route.
+fn has_quorum(handover: &Result<HandoverRecord, client::Error>) -> bool {
+    !matches!(
+        handover.as_ref().map_err(client::Error::code),
+        Err(Code::NoLeader | Code::NotLeader | Code::ReadUnconfirmed | Code::Unavailable | Code::OutcomeUnknown)
+    )
 }

@@ -303,10 +303,14 @@ impl Fixture {
     }
 
     fn start_with(node: MockNode, flags: &[&str], client: Environment) -> Fixture {
+        Fixture::start_with_seeds(&node.address.clone(), node, flags, client)
+    }
+
+    fn start_with_seeds(seeds: &str, node: MockNode, flags: &[&str], client: Environment) -> Fixture {
         let mut process = Command::new("sh")
             .args(["-c", &format!("ulimit -n {FILES_MAX} && exec \"$0\" \"$@\"")])
             .arg(program())
-            .args(["gateway", "--to", &node.address, "--http", "127.0.0.1:0"])
+            .args(["gateway", "--to", seeds, "--http", "127.0.0.1:0"])
             .args(flags)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -687,6 +691,37 @@ async fn readiness_requires_a_quorum() {
     gateway.wait_until(async || readiness().await == 503).await;
     gateway.node.state.lock().lacks_quorum = false;
     gateway.wait_until(async || readiness().await == 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_seeds_do_not_affect_readiness() {
+    let (node, environment) = (MockNode::start(None).await, real::environment());
+    // The kernel completes connections to these listeners, but nothing reads from them.
+    let first = environment.network.bind("127.0.0.1:0").await.unwrap();
+    let second = environment.network.bind("127.0.0.1:0").await.unwrap();
+    let seeds = format!("{},{},{}", first.local_addr(), second.local_addr(), node.address);
+    let gateway = Fixture::start_with_seeds(&seeds, node, &[], environment);
+    let readiness = async || gateway.call("GET /readyz", "").await.0.status();
+    assert_eq!(readiness().await, 200);
+    gateway.node.state.lock().lacks_quorum = true;
+    gateway.wait_until(async || readiness().await == 503).await;
+    gateway.node.state.lock().lacks_quorum = false;
+    gateway.wait_until(async || readiness().await == 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_return_when_the_successor_is_lost() {
+    let (seed, successor) = (MockNode::start(None).await, MockNode::start(None).await);
+    let (seed_state, successor_state) = (seed.state.clone(), successor.state.clone());
+    seed_state.lock().successor = Some(successor.address.clone());
+    successor.respond_with("new");
+    let mut gateway = Fixture::start_with(seed, &[], real::environment());
+    std::mem::replace(&mut gateway.node, MockNode::start(None).await).respond_with("old");
+    let cluster = async || gateway.call("GET /v1/apps", "").await.1;
+    assert_eq!(cluster().await, "new");
+    successor_state.lock().lacks_quorum = true;
+    seed_state.lock().successor = None;
+    gateway.wait_until(async || cluster().await == "old").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
