@@ -21,6 +21,14 @@ enum Host {
 pub struct InvalidAddress(pub String);
 
 impl Address {
+    /// Returns `127.0.0.1` with the given port.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loopback(port: u16) -> Address {
+        let host = Host::Ip(Ipv4Addr::LOCALHOST.into());
+        Address { host, port }
+    }
+
     /// Returns the port. Port 0 means any free port.
     #[must_use]
     pub fn port(&self) -> u16 {

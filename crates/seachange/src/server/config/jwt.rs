@@ -38,7 +38,7 @@ impl Jwt {
                 principal: self.principal,
                 groups: self.groups,
             })),
-            _ => Err(Error::IncompleteJwt),
+            _ => Err(Error::HalfJwt),
         }
     }
 }

@@ -3,8 +3,6 @@
 
 mod address;
 mod file;
-#[cfg(test)]
-mod guide;
 mod jwt;
 mod kind;
 mod limits;
@@ -135,7 +133,7 @@ pub enum Error {
     #[error("invalid --{flag}: {error}")]
     Address {
         /// Name of the flag, without the leading dashes.
-        flag: String,
+        flag: &'static str,
         /// The reason why the address is invalid.
         error: InvalidAddress,
     },
@@ -144,7 +142,7 @@ pub enum Error {
         "JWT validation needs the provider's keys, issuer and audience: specify all of --jwt-keys, --jwt-issuer \
              and --jwt-audience, or none of them"
     )]
-    IncompleteJwt,
+    HalfJwt,
     /// A non-loopback address is used without TLS or `--insecure-network`.
     #[error(
         "--{flag} {address} is not a loopback address, and without TLS anyone who can reach the port can read \
@@ -184,7 +182,7 @@ pub enum Error {
     #[error("--{flag} {value} is out of range: it must be between {min} and {max}")]
     Limit {
         /// Name of the flag, without the leading dashes.
-        flag: String,
+        flag: &'static str,
         /// The configured value.
         value: u64,
         /// The minimum allowed value.
@@ -273,7 +271,7 @@ fn read(path: &Path) -> Result<Flags, Error> {
 
 fn address(setting: &Resolved<String>) -> Result<Address, Error> {
     value(setting)?.parse().map_err(|error| Error::Address {
-        flag: setting.flag.clone(),
+        flag: setting.flag_for_error(),
         error,
     })
 }
@@ -311,6 +309,11 @@ fn hosts(setting: &Resolved<String>) -> Result<Vec<String>, Error> {
         }
     });
     checked.collect()
+}
+
+#[cfg(test)]
+pub(crate) fn declared_settings() -> Vec<setting::Setting> {
+    Flags::settings()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::kind::Kind;
 
 /// The description of one setting.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Setting {
+pub(crate) struct Setting {
     /// The name of the field in the flags struct.
     pub field: &'static str,
     /// The key in the configuration file, from which the names of the flag and the variable are derived.
@@ -105,19 +105,17 @@ impl Setting {
 
     /// Applies the default and checks the range.
     pub fn resolve<K: Kind>(&self, configured: Option<K::Value>) -> Result<Resolved<K::Value>, Error> {
-        let is_configured = configured.is_some();
-        let value = configured.or_else(|| K::parse(self.default?));
-        let flag = self.flag();
-        match (value.as_ref().and_then(K::magnitude), &self.range) {
+        let resolved = Resolved {
+            key: self.key,
+            is_configured: configured.is_some(),
+            value: configured.or_else(|| K::parse(self.default?)),
+        };
+        match (resolved.value.as_ref().and_then(K::magnitude), &self.range) {
             (Some(value), Some(range)) if !range.contains(&value) => {
-                let (min, max) = (*range.start(), *range.end());
+                let (flag, min, max) = (resolved.flag_for_error(), *range.start(), *range.end());
                 Err(Error::Limit { flag, value, min, max })
             }
-            _ => Ok(Resolved {
-                flag,
-                value,
-                is_configured,
-            }),
+            _ => Ok(resolved),
         }
     }
 }
@@ -127,12 +125,18 @@ fn flag_of(key: &str) -> String {
 }
 
 /// A setting's effective value, before it is converted to the type of its configuration field.
-pub(super) struct Resolved<V> {
-    /// The name of the flag, for error messages.
-    pub flag: String,
+pub(crate) struct Resolved<V> {
+    key: &'static str,
     pub value: Option<V>,
     /// Whether the value comes from a flag, a variable or the file.
     pub is_configured: bool,
+}
+
+impl<V> Resolved<V> {
+    /// Returns the name of the flag. It leaks the name, because the released [`Error`] requires a static string.
+    pub fn flag_for_error(&self) -> &'static str {
+        flag_of(self.key).leak()
+    }
 }
 
 /// Returns the value, or the type's default if the setting is unset and declares no default.

@@ -4,6 +4,7 @@
 
 mod release_0_1_0;
 mod release_0_2_0;
+mod release_0_2_0_modules;
 
 #[test]
 fn program_for_0_1_0_still_works() {
@@ -13,4 +14,9 @@ fn program_for_0_1_0_still_works() {
 #[test]
 fn program_for_0_2_0_still_works() {
     release_0_2_0::main().unwrap();
+}
+
+#[test]
+fn modules_of_0_2_0_still_work() {
+    release_0_2_0_modules::main().unwrap();
 }
