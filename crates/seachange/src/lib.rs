@@ -28,3 +28,5 @@ mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;
+#[cfg(test)]
+mod tests;

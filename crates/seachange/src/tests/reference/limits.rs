@@ -1,0 +1,73 @@
+//! Application limits.
+
+use machine::limits;
+
+use super::{Tables, in_units};
+
+fn size(bytes: usize) -> String {
+    in_units(bytes as u64, &[(" MiB", 1 << 20), (" KiB", 1 << 10), (" bytes", 1)])
+}
+
+#[test]
+fn limits_page_matches_constants() {
+    let data = [
+        (
+            "payload of a command, a reply",
+            format!("{} each", size(limits::COMMAND_BYTES_MAX)),
+        ),
+        ("key", size(limits::KEY_BYTES_MAX)),
+        ("document", size(limits::DOCUMENT_BYTES_MAX)),
+        ("[blob](../guides/blobs.md)", size(client::wire::limits::BLOB_BYTES_MAX)),
+        ("event, key and value together", size(limits::EVENT_BYTES_MAX)),
+        ("all writes and events of one command", size(limits::EFFECTS_BYTES_MAX)),
+        (
+            "indexes of a table, fields of an index",
+            format!("{}, {}", limits::INDEXES_OF_TABLE_MAX, limits::INDEX_FIELDS_MAX),
+        ),
+        ("text in an index", size(limits::INDEXED_TEXT_BYTES_MAX)),
+    ];
+    let (fuel, depth) = (
+        in_units(limits::FUEL_MAX, &[(" million", 1_000_000)]),
+        in_units(limits::DEPTH_MAX, &[(" Mi", 1 << 20)]),
+    );
+    let scan_rows = in_units(limits::SCAN_ROWS_MAX as u64, &[(",000", 1000)]);
+    let execution = [
+        ("fuel of one call", format!("{fuel} units")),
+        (
+            "memory of a guest",
+            size(limits::MEMORY_PAGES_MAX as usize * (64 << 10)),
+        ),
+        ("call depth of a guest", format!("{depth} units")),
+        (
+            "rows, bytes of one `scan` call to the host",
+            format!("{scan_rows} rows, {}", size(limits::SCAN_BYTES_MAX)),
+        ),
+    ];
+    let items = format!("{} each", limits::MANIFEST_ITEMS_MAX);
+    let modules = [
+        ("module", size(limits::MODULE_BYTES_MAX)),
+        ("manifest", size(limits::MANIFEST_BYTES_MAX)),
+        ("commands, queries, tables, streams of a manifest", items.clone()),
+        (
+            "upcasts, downcasts, schemas of a manifest, bytes of all of them",
+            format!("{items}, {}", size(limits::CONTRACT_BYTES_MAX)),
+        ),
+        (
+            "upcasts in one chain, downcasts of one stream",
+            format!("{} each", limits::UPCASTS_MAX),
+        ),
+        ("moves of a manifest", limits::MOVES_MAX.to_string()),
+        (
+            "nesting depth of a new command schema or `[config]` value",
+            edge::limits::MANIFEST_DEPTH_MAX.to_string(),
+        ),
+        ("applications of a cluster", limits::APPLICATIONS_MAX.to_string()),
+    ];
+    let mut tables = Tables::default();
+    for (table, rows) in [("data", &data[..]), ("execution", &execution), ("modules", &modules)] {
+        for (item, limit) in rows {
+            tables.add_row(table, &[("Item", item), ("Limit", limit)]);
+        }
+    }
+    tables.assert_in_page("application-limits.md");
+}
