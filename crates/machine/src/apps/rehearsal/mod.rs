@@ -495,11 +495,7 @@ mod tests {
             assert_eq!(text.parse::<Expected>().map(|it| it.to_string()), Ok(text.to_owned()));
         }
         for text in ["", "reply", "reply:", "row:accounts", "rows:/balance"] {
-            assert!(
-                text.parse::<Expected>()
-                    .is_err_and(|reason| reason.contains("JSON pointer")),
-                "{text}"
-            );
+            assert_eq!(text.parse::<Expected>(), Err(ParseExpectedError(text.to_owned())));
         }
         let long = format!("rows:a/{}", "x".repeat(limits::POINTER_BYTES_MAX));
         assert!(long.parse::<Expected>().is_err());
