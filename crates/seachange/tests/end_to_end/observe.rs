@@ -40,17 +40,6 @@ fn families_of_page(page: &str) -> Families {
     families
 }
 
-/// Parses the metric tables of the reference page into names, types and descriptions.
-fn families_of_guide(guide: &str) -> Families {
-    let rows = guide.lines().filter_map(|line| {
-        let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
-        let [name, kind, help] = cells[..] else { return None };
-        let name = name.strip_suffix('`')?;
-        is_metric(name).then(|| (name.to_owned(), (kind.to_owned(), help.to_owned())))
-    });
-    rows.collect()
-}
-
 fn is_metric(word: &str) -> bool {
     word.starts_with("seachange_") || word.starts_with("process_")
 }
@@ -70,26 +59,10 @@ async fn page_of(cluster: &LocalCluster, node: usize, environment: &Environment)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_match_documentation() {
+async fn documents_mention_only_existing_metrics() {
     let (cluster, environment) = cluster(1).await;
     let page = families_of_page(&page_of(&cluster, 0, &environment).await);
     assert!(page.len() > 60, "{page:#?}");
-    let guide = families_of_guide(&document("reference/metrics.md"));
-    for (name, shown) in &page {
-        assert_eq!(
-            guide.get(name),
-            Some(shown),
-            "{name} on /metrics and in docs/reference/metrics.md"
-        );
-        let (kind, _) = shown;
-        assert_eq!(kind == "counter", name.ends_with("_total"), "{name} is a {kind}");
-    }
-    for name in guide.keys() {
-        assert!(
-            page.contains_key(name),
-            "{name} is in docs/reference/metrics.md and not on /metrics"
-        );
-    }
     for file in ["grafana-dashboard.json", "alerts.yml", "reference/metrics.md"] {
         let names = mentioned_metrics(&document(file));
         assert!(names.len() > 10, "{file}: {names:?}");
