@@ -80,9 +80,9 @@ pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
     ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
     CopyListing, CopySnapshot, Decision, Disks, Event, EventPage, EventView, Fetched, Forwarding, LossyDocument,
-    MemberStatus, Misuse, NotReady, Overview, Pair, Pending, Read, ReadError, ReadResponse, ReadValue, Reads,
-    Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status,
-    StreamStatus, Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
+    MemberStatus, Misuse, NotReady, Overview, Pair, Pending, Problem, ProblemKind, Read, ReadError, ReadResponse,
+    ReadValue, Reads, Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead,
+    StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
 };
 pub use ports::{Schedule, TimerBacklog};
 pub use security::access::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Scrape;
-use crate::wire::{ChangeRecord, FailedTimers, Member, Readiness, Status, StatusDetails, TimerBacklog};
+use crate::wire::{ChangeRecord, FailedTimers, Member, NodeProblem, Readiness, Status, StatusDetails, TimerBacklog};
 
 /// The responses of a cluster's members.
 #[derive(Debug, Clone)]
@@ -29,6 +29,8 @@ pub struct Observations {
 pub struct MemberObservation {
     /// The response to `GET /v1/status`.
     pub status: Result<Status, Unreachable>,
+    /// The codes of the status's `troubles`. Releases up to 0.2.0 send none.
+    pub problems: Vec<NodeProblem>,
     /// The response to `GET /readyz`, if there was one.
     pub readiness: Option<Readiness>,
     /// The response to `GET /metrics`, if it was requested and received.
@@ -41,6 +43,7 @@ impl MemberObservation {
     pub fn new(status: Status, readiness: Option<Readiness>) -> MemberObservation {
         MemberObservation {
             status: Ok(status),
+            problems: Vec::new(),
             readiness,
             metrics: None,
         }

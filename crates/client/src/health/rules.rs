@@ -1,6 +1,6 @@
 //! The rules that need only the members' status and readiness.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::Observations;
 use super::format::{duration, grouped, time, timer_count};
@@ -17,8 +17,7 @@ pub(super) fn problems(
     overview: &ClusterOverview,
     metrics: &[MemberMetrics],
 ) -> Vec<HealthFinding> {
-    let statuses = observations.statuses();
-    let integrity: BTreeSet<&String> = statuses.flat_map(|status| &status.troubles).collect();
+    let reported = reported_problems(observations);
     let mut findings = Vec::new();
     if overview.leader.is_none() {
         let cause = "no leader with a quorum is known";
@@ -28,7 +27,7 @@ pub(super) fn problems(
     for (position, (member, (record, observed))) in overview.members.iter().zip(observed).enumerate() {
         // A cluster-wide problem is reported once, and not again as the reason why each member is not ready.
         let lacks_only_leader = |readiness| lacks_only_leader(readiness, record.drained);
-        let repeats = |reason: &String| integrity.iter().any(|problem| reason.starts_with(*problem));
+        let repeats = |reason: &String| reported.keys().any(|problem| reason.starts_with(*problem));
         let is_explained = member.not_ready.as_ref().is_some_and(repeats)
             || (overview.leader.is_none() && observed.readiness.as_ref().is_some_and(lacks_only_leader));
         let metrics = metrics.get(position);
@@ -45,8 +44,11 @@ pub(super) fn problems(
         findings.push(HealthFinding::new(HealthCode::FrequentElections, cause));
     }
     findings.extend(digest_mismatch(&overview.members));
-    let reported = integrity.into_iter();
-    findings.extend(reported.map(|cause| HealthFinding::new(HealthCode::IntegrityProblem, cause)));
+    findings.extend(
+        reported
+            .into_iter()
+            .map(|(cause, code)| HealthFinding::new(code, cause)),
+    );
     if observations.forwarding_fails {
         let cause = "requests that this cluster forwards to its successor fail";
         findings.push(HealthFinding::new(HealthCode::ForwardingFailed, cause));
@@ -60,6 +62,20 @@ pub(super) fn problems(
     }
     findings.extend(timers(overview));
     findings
+}
+
+/// Returns the code of each distinct problem that the members report, by cause.
+fn reported_problems(observations: &Observations) -> BTreeMap<&String, HealthCode> {
+    let first = &observations.first;
+    let statuses = || observations.members.iter().flat_map(|member| &member.status);
+    // `first` has no codes and may be outdated, so it counts only if its node did not respond again.
+    let fallback = statuses().all(|status| status.node != first.node).then_some(first);
+    let causes = statuses().chain(fallback).flat_map(|status| &status.troubles);
+    let mut reported: BTreeMap<_, _> = causes.map(|cause| (cause, HealthCode::IntegrityProblem)).collect();
+    let coded = observations.members.iter().flat_map(|member| &member.problems);
+    let known = coded.filter(|problem| problem.code != HealthCode::Unrecognised);
+    reported.extend(known.map(|problem| (&problem.cause, problem.code)));
+    reported
 }
 
 /// Returns whether a readiness check failed only because the member reaches no leader with a quorum.

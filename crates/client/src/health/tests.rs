@@ -6,8 +6,8 @@ use super::thresholds::*;
 use super::*;
 use crate::wire::HealthCode::*;
 use crate::wire::{
-    ConnectedClients, FailedTimers, Health, HealthCode, HealthFinding, Latency, MemberMetrics, Readiness, Status,
-    TimerBacklog,
+    ConnectedClients, FailedTimers, Health, HealthCode, HealthFinding, Latency, MemberMetrics, NodeProblem, Readiness,
+    Status, TimerBacklog,
 };
 
 /// Returns the status of one of three healthy voters, with only the fields that release 0.1.0 sends.
@@ -32,11 +32,7 @@ fn readiness(reason: Option<&str>, leader: Option<bool>, code: Option<HealthCode
 }
 
 fn report(change: impl FnOnce(&mut Observations)) -> HealthReport {
-    let members = [1, 2, 3].map(|node| MemberObservation {
-        status: Ok(status(node)),
-        readiness: readiness(None, None, None),
-        metrics: None,
-    });
+    let members = [1, 2, 3].map(|node| MemberObservation::new(status(node), readiness(None, None, None)));
     let mut observations = Observations::new(status(1), members.to_vec());
     change(&mut observations);
     evaluate(&observations)
@@ -80,6 +76,32 @@ fn each_problem_has_its_code() {
         assert_eq!(check(change), [(code, node)]);
         assert!(!report(change).ok, "{code:?}");
     }
+}
+
+#[test]
+fn reported_problem_keeps_its_code() {
+    let reporting = |code| {
+        check(|it| {
+            it.first.troubles = vec!["resolved since".into()];
+            for member in &mut it.members {
+                member.status.as_mut().unwrap().troubles = vec!["why".into()];
+            }
+            // The other members send no code, like those of an earlier release.
+            it.members[1].problems = vec![NodeProblem::new(code, "why".into())];
+            it.members[1].readiness = readiness(Some("why"), Some(true), Some(MemberNotReady));
+        })
+    };
+    for code in [
+        DuplicateNode,
+        DigestMismatch,
+        OwnershipUnresolved,
+        MigrationBlocked,
+        SuccessorUnavailable,
+        CutoverIncomplete,
+    ] {
+        assert_eq!(reporting(code), [(code, None)]);
+    }
+    assert_eq!(reporting(Unrecognised), [(IntegrityProblem, None)]);
 }
 
 #[test]

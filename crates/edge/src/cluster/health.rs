@@ -7,8 +7,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
-use client::wire::{HealthReport, StatusDetails};
+use client::wire::{HealthCode, HealthReport, NodeProblem, StatusDetails};
 use environment::timeout;
+use machine::{Problem, ProblemKind};
 use serde::Deserialize;
 
 use super::status::{self, HealthHeaders, NO_STORE};
@@ -97,9 +98,24 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
     health::evaluate(&observations)
 }
 
-/// Adds the node's problems to its status.
-#[allow(dead_code)]
-pub(super) fn set_problems(_api: &Api, _details: &mut StatusDetails) {}
+/// Sets the node's problems, with their codes. `troubles` is set from the same reading, so that the two lists agree.
+pub(super) fn set_problems(api: &Api, details: &mut StatusDetails) {
+    let problems = api.cluster.status().problems;
+    details.status.troubles = problems.iter().map(ToString::to_string).collect();
+    let with_code = |problem: Problem| NodeProblem::new(code_of(problem.kind), problem.message);
+    details.problems = problems.into_iter().map(with_code).collect();
+}
+
+fn code_of(kind: ProblemKind) -> HealthCode {
+    match kind {
+        ProblemKind::DuplicateNode => HealthCode::DuplicateNode,
+        ProblemKind::Diverged => HealthCode::DigestMismatch,
+        ProblemKind::OwnershipUnresolved => HealthCode::OwnershipUnresolved,
+        ProblemKind::MigrationBlocked => HealthCode::MigrationBlocked,
+        ProblemKind::SuccessorUnavailable => HealthCode::SuccessorUnavailable,
+        ProblemKind::CutoverIncomplete => HealthCode::CutoverIncomplete,
+    }
+}
 
 /// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
 fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
@@ -115,8 +131,10 @@ async fn observe_self(api: &Api, with_metrics: bool) -> MemberObservation {
     let readiness = timeout(&api.environment, MEMBER_TIMEOUT, status::readiness(api)).await;
     // The health rules do not read the two readiness gauges, so the values passed for them do not matter.
     let metrics = with_metrics.then(|| Scrape::read(&api.router.observer.page(true, true)));
+    let details = status::details(api, false).await;
     MemberObservation {
-        status: Ok(status::of_node(api)),
+        status: Ok(details.status),
+        problems: details.problems,
         readiness: readiness.ok(),
         metrics,
     }

@@ -19,7 +19,7 @@ pub use commands::{
     TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
-pub use overview::{MemberStatus, NotReady, Overview, Role, Status, TimerBacklog};
+pub use overview::{MemberStatus, NotReady, Overview, Problem, ProblemKind, Role, Status, TimerBacklog};
 pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};

@@ -62,12 +62,44 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
-    /// The known problems with the cluster's data, as one sentence each.
-    pub problems: Vec<String>,
+    /// The known problems with the cluster's data or service.
+    pub problems: Vec<Problem>,
     /// The time by which log time is ahead of the clocks of a majority of the voters.
     pub log_ahead_ms: u64,
     /// The number of elections that the node has observed in the last ten minutes.
     pub elections: u64,
+}
+
+/// A problem with the cluster's data or service that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// A sentence that gives the cause and the remedy.
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProblemKind {
+    /// Two processes run as the same member.
+    DuplicateNode,
+    /// Members had different digests at the last comparison.
+    Diverged,
+    /// The cluster was recovered or restored, and does not know whether another cluster has taken over.
+    OwnershipUnresolved,
+    /// A migration cannot import a row.
+    MigrationBlocked,
+    /// The cluster has handed over, and its successor does not respond.
+    SuccessorUnavailable,
+    /// Neither cluster serves, because a cutover is undecided or the clusters disagree about its outcome.
+    CutoverIncomplete,
+}
+
+impl ProblemKind {
+    #[must_use]
+    pub fn with(self, message: String) -> Problem {
+        Problem { kind: self, message }
+    }
 }
 
 /// Timers and row expiries that are due and have not run.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::Error;
 use client::wire::{Code, HandoverRecord, ServedBy};
 use environment::{Environment, Instant, timeout};
-use machine::{Catalog, Fence, Index, Reads};
+use machine::{Catalog, Fence, Index, Problem, ProblemKind, Reads};
 use tracing::warn;
 
 use super::remote::observer;
@@ -30,7 +30,7 @@ enum Finding {
     /// Requests are held until a cutover is decided.
     Cutover,
     /// No cluster is serving, for the given reason.
-    Unserved(String),
+    Unserved(Problem),
 }
 
 pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
@@ -47,10 +47,10 @@ pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
         // The other cluster's response may be newer than `catalog`. Catch up before publishing a fault, so that a fault
         // caused only by a stale catalog is never reported.
         if fault.is_none() || reads.fresh().await.is_ok() {
-            if let Some(reason) = &fault
+            if let Some(problem) = &fault
                 && watch.state.service_fault(&catalog).is_none()
             {
-                warn!(reason, "this node is not ready");
+                warn!(reason = problem.message, "this node is not ready");
             }
             watch.state.set_service_fault(&catalog, fault);
             watch.state.started.set(Index(1));
@@ -66,19 +66,19 @@ pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
 struct CutoverTimer(Option<(u64, Instant)>);
 
 impl CutoverTimer {
-    fn fault(&mut self, finding: Finding, fences: u64, now: Instant) -> Option<String> {
+    fn fault(&mut self, finding: Finding, fences: u64, now: Instant) -> Option<Problem> {
         let running = self.0.take().filter(|(of, _)| *of == fences);
         match finding {
             Finding::Served => None,
-            Finding::Unserved(reason) => Some(reason),
+            Finding::Unserved(problem) => Some(problem),
             Finding::Cutover => {
                 let (_, since) = *self.0.insert(running.unwrap_or((fences, now)));
                 (now - since > CUTOVER_MAX).then(|| {
-                    format!(
+                    ProblemKind::CutoverIncomplete.with(format!(
                         "no cluster is serving: a cutover has been undecided for more than {} s; check that both \
                              clusters are running and can reach each other",
                         CUTOVER_MAX.as_secs()
-                    )
+                    ))
                 })
             }
         }
@@ -109,11 +109,9 @@ async fn check_successor(environment: &Environment, own: &str, fence: &Fence) ->
                 return Finding::Served;
             }
             Err(error) => {
-                return Finding::Unserved(format!(
-                    "the successor cluster at {} is unavailable ({}): start it, or run `seachange migrate reopen` if it is lost",
+                return Finding::Unserved(ProblemKind::SuccessorUnavailable.with(format!("the successor cluster at {} is unavailable ({}): start it, or run `seachange migrate reopen` if it is lost",
                     addresses.join(", "),
-                    error.code()
-                ));
+                    error.code())));
             }
         };
         let is_direct = record.cluster == fence.to.name();
@@ -128,9 +126,11 @@ async fn check_successor(environment: &Environment, own: &str, fence: &Fence) ->
         }
     }
     Finding::Unserved(
-        "no cluster is serving: this cluster and its successor forward requests to each other; run `seachange \
+        ProblemKind::CutoverIncomplete.with(
+            "no cluster is serving: this cluster and its successor forward requests to each other; run `seachange \
              migrate switch --from OTHER` at the cluster that should serve"
-            .to_owned(),
+                .to_owned(),
+        ),
     )
 }
 
@@ -153,10 +153,10 @@ async fn check_sources(environment: &Environment, catalog: &Catalog) -> Finding 
 }
 
 fn not_taken_over(old: &str, new: &str) -> Finding {
-    Finding::Unserved(format!(
+    Finding::Unserved(ProblemKind::CutoverIncomplete.with(format!(
         "no cluster is serving: cluster {old} has handed over to cluster {new}, which has not taken over; run \
              `seachange migrate switch --from OTHER` at cluster {new}"
-    ))
+    )))
 }
 
 async fn handover_record(environment: &Environment, addresses: &[String]) -> Result<HandoverRecord, Error> {

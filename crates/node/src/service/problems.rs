@@ -1,13 +1,12 @@
-//! Human-readable descriptions of the problems that this node has detected in the cluster's data.
+//! The problems that this node has detected in the cluster's data.
 
 use std::collections::BTreeSet;
 
-use machine::{Catalog, ChangeId, Migration, NodeId, Serving};
+use machine::{Catalog, ChangeId, Migration, NodeId, Problem, ProblemKind, Serving};
 
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 
-/// Returns one sentence for each problem.
-pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<String> {
+pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<Problem> {
     let twice = duplicates.iter().map(|(node, addresses)| {
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
         format!(
@@ -19,10 +18,12 @@ pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<String> 
     });
     let migrations = summary.catalog.migrations();
     let stuck = migrations.filter_map(|(id, _, migration)| blocked_migration(id, migration));
+    let unresolved = unresolved_ownership(&summary.catalog);
     twice
-        .chain(differing(summary))
-        .chain(unresolved_ownership(&summary.catalog))
-        .chain(stuck)
+        .map(|message| ProblemKind::DuplicateNode.with(message))
+        .chain(differing(summary).map(|message| ProblemKind::Diverged.with(message)))
+        .chain(unresolved.map(|message| ProblemKind::OwnershipUnresolved.with(message)))
+        .chain(stuck.map(|message| ProblemKind::MigrationBlocked.with(message)))
         .collect()
 }
 

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Service, StateDigest, TimeMs, WindowReport};
+use machine::{
+    Catalog, ChangeId, Comparison, Consumers, Index, Machine, NodeId, Problem, Service, StateDigest, TimeMs,
+    WindowReport,
+};
 use parking_lot::{Mutex, RwLock};
 
 use super::progress::Progress;
@@ -37,6 +40,23 @@ pub struct AppliedSummary {
 }
 
 impl AppliedSummary {
+    /// Summarizes a state machine that is not parked.
+    pub fn of(machine: &Machine) -> AppliedSummary {
+        AppliedSummary {
+            applied: machine.applied(),
+            time: machine.time(),
+            digest: machine.digest(),
+            catalog: machine.catalog().clone(),
+            consumers: machine.consumers().clone(),
+            kafka: machine.kafka().clone(),
+            comparison: machine.comparison().clone(),
+            marked: machine.marked(),
+            timer_next: machine.timer_next(),
+            parked: None,
+            failed_at: None,
+        }
+    }
+
     /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that is not serving
     /// runs none.
     pub fn timer_to_run(&self) -> Option<TimeMs> {
@@ -64,7 +84,7 @@ pub struct AppliedState {
     /// Members whose id is used by several processes.
     duplicates: Mutex<DuplicateNodes>,
     /// The reason why no cluster is serving, and this cluster's service state at the time of that finding.
-    service_fault: Mutex<Option<(Service, String)>>,
+    service_fault: Mutex<Option<(Service, Problem)>>,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,
@@ -144,13 +164,13 @@ impl AppliedState {
     }
 
     /// Records why no cluster is serving. The record is valid only while the service state matches that of `catalog`.
-    pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<String>) {
+    pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<Problem>) {
         *self.service_fault.lock() = fault.map(|reason| (catalog.cluster.service.clone(), reason));
     }
 
     /// Returns why no cluster is serving, unless the service state in `catalog` has changed since the reason was
     /// recorded.
-    pub fn service_fault(&self, catalog: &Catalog) -> Option<String> {
+    pub fn service_fault(&self, catalog: &Catalog) -> Option<Problem> {
         let fault = self.service_fault.lock();
         let (service, reason) = fault.as_ref()?;
         (*service == catalog.cluster.service).then(|| reason.clone())

@@ -278,14 +278,14 @@ async fn divergence_without_majority_is_reported() {
     let change = world.plan(&[&a, &b], 1).await;
     world.switched(&a, change).await;
     a.cluster.scan_disk().await.expect("a's disk is sound");
-    assert_eq!(a.cluster.status().problems, Vec::<String>::new());
+    assert_eq!(a.cluster.status().problems, []);
     world.add(&[&a, &b], 1).await;
     // This works on any member: a follower asks the leader to append the mark at which digests are compared.
     for member in [&a, &b] {
         member.cluster.scan_disk().await.expect("its disk is sound");
         let problems = member.cluster.status().problems;
         assert!(
-            matches!(&problems[..], [one] if one.contains("a, b") && one.contains("seachange rebuild")),
+            matches!(&problems[..], [one] if one.kind == machine::ProblemKind::Diverged && one.message.contains("a, b")),
             "{problems:?}"
         );
     }

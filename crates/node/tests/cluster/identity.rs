@@ -233,7 +233,11 @@ async fn duplicate_node_is_rejected_or_reported() {
     for member in [&a, &b] {
         world
             .until(member, "a report", |status, _| {
-                let both = |problem: &String| problem.contains(&c.peer) && problem.contains(&copy.peer);
+                let both = |problem: &machine::Problem| {
+                    problem.kind == machine::ProblemKind::DuplicateNode
+                        && problem.message.contains(&c.peer)
+                        && problem.message.contains(&copy.peer)
+                };
                 status.problems.iter().any(both)
             })
             .await;

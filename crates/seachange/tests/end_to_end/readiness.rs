@@ -125,4 +125,9 @@ async fn forwarding_node_is_ready_while_successor_serves() {
     CommandLine::of(&blue).ok(&["status", "--check"]);
     green.kill(0).unwrap();
     await_unready(&blue, &environment, "`seachange migrate reopen`").await;
+    let http = client::Http::new(environment, client::Options::new(blue.addresses())).unwrap();
+    let response = http.send(&client::HttpRequest::get("/v1/health")).await.unwrap();
+    let report: client::wire::HealthReport = response.json().unwrap();
+    let codes: Vec<_> = report.findings.iter().map(|finding| finding.code).collect();
+    assert_eq!(codes, [client::wire::HealthCode::SuccessorUnavailable]);
 }
