@@ -7,8 +7,7 @@ use std::time::Duration;
 use environment::Instant;
 use host::{Registry, transform};
 use machine::{
-    ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Machine, NodeReady, Readiness, TransformError,
-    Version,
+    ApplicationVersion, Body, Catalog, Code, Contract, Digest, Machine, NodeReady, Readiness, TransformError, Version,
 };
 use parking_lot::RwLock;
 use tracing::{info, warn};
@@ -70,16 +69,11 @@ impl ModuleLoader {
     }
 
     fn is_due(&self, version: &ApplicationVersion, results: Option<&Prepared>) -> bool {
-        match results {
-            None => true,
-            Some(prepared)
-                if matches!(prepared.readiness, Readiness::Ready { .. })
-                    && self.registry.is_ready(&version.code, &version.manifest) =>
-            {
-                false
-            }
-            Some(prepared) => self.watch.now() >= prepared.retry_at,
-        }
+        results.is_none_or(|prepared| {
+            let is_ready = matches!(prepared.readiness, Readiness::Ready { .. })
+                && self.registry.is_ready(&version.code, &version.manifest);
+            !is_ready && self.watch.now() >= prepared.retry_at
+        })
     }
 
     fn record_result(
@@ -174,18 +168,14 @@ impl ModuleLoader {
             if change.readiness.get(&self.proposer.node()) == Some(&readiness) {
                 continue;
             }
-            self.send_report(id, readiness).await;
-        }
-    }
-
-    async fn send_report(&self, change: ChangeId, readiness: Readiness) {
-        let body = Body::NodeReady(NodeReady {
-            node: self.proposer.node(),
-            change,
-            readiness,
-        });
-        if let Err(error) = self.proposer.propose(body).await {
-            warn!(%change, %error, "cannot report readiness; retrying");
+            let report = NodeReady {
+                node: self.proposer.node(),
+                change: id,
+                readiness,
+            };
+            if let Err(error) = self.proposer.propose(Body::NodeReady(report)).await {
+                warn!(change = %id, %error, "cannot report readiness; retrying");
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use tracing::{debug, warn};
 
 use crate::background::{Proposer, StateWatch};
 use crate::limits::VERIFICATION_RETRY;
+use crate::storage::error::StorageError;
 use crate::storage::maintenance::Maintenance;
 
 /// The task that verifies this node's rows.
@@ -45,11 +46,11 @@ impl RowVerifier {
                 },
             };
             // Report the result even if verification took so long that other nodes have been assigned.
-            let (node, verified) = (self.proposer.node(), rows.clone());
+
             let body = Body::Verified(VerificationReport {
-                node,
+                node: self.proposer.node(),
                 change: id,
-                rows: verified,
+                rows: rows.clone(),
             });
             if let Err(error) = self.proposer.propose(body).await {
                 debug!(change = %id, %error, "cannot report the verification result; retrying");
@@ -72,11 +73,8 @@ impl RowVerifier {
     }
 
     async fn verify(&self, catalog: &Catalog, id: ChangeId) -> Result<VerifiedRows, Stop> {
-        let (as_of, view) = self
-            .maintenance
-            .view()
-            .await
-            .map_err(|error| Stop::Halt(error.to_string()))?;
+        let halt = |error: StorageError| Stop::Halt(error.to_string());
+        let (as_of, view) = self.maintenance.view().await.map_err(halt)?;
         let (catalog, registry, applied_state) = (catalog.clone(), self.registry.clone(), self.watch.state.clone());
         let verify = move || {
             let mut converter = registry.host();
@@ -92,10 +90,7 @@ impl RowVerifier {
             rows.as_of = as_of;
             Ok(rows)
         };
-        let verified = self
-            .maintenance
-            .work("verify", move || Ok(Stop::catch_panic(verify)))
-            .await;
-        verified.map_err(|error| Stop::Halt(error.to_string()))?
+        let verify = move || Ok(Stop::catch_panic(verify));
+        self.maintenance.work("verify", verify).await.map_err(halt)?
     }
 }

@@ -43,6 +43,12 @@ impl StateWatch {
         !counter.is_closed()
     }
 
+    /// Waits until `is_met` holds, for at most `limit`. It is checked again whenever the state changes.
+    pub async fn until(&self, limit: Duration, is_met: impl FnMut() -> bool) {
+        let met = self.state.changed.until(is_met);
+        timeout(&self.environment, limit, met).await.ok();
+    }
+
     /// Sleeps for `duration`, regardless of changes. Returns false if the node is stopping.
     pub async fn pause(&self, duration: Duration) -> bool {
         timeout(&self.environment, duration, self.state.stop.closed())

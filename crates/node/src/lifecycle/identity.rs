@@ -1,8 +1,8 @@
 //! The identity of a data directory, which is read from disk or assigned when the node founds or joins a cluster.
 
-use environment::{Environment, Listener, Stream};
+use environment::{Environment, Listener};
 use machine::log::codec::Codec;
-use machine::{ClusterId, Level, NodeId, RegisterNode, UNNAMED};
+use machine::{ClusterId, Level, NodeId, UNNAMED};
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 use store::log;
 use tracing::{info, warn};
@@ -11,7 +11,7 @@ use super::node::{Config, StartError};
 use super::restore::RESTORE_STAGING;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::peer;
-use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::frames::{self, CallFailure, Frame, Kind};
 use crate::peer::messages::Proposed;
 use crate::peer::startup_listener::StartupListener;
 use crate::state::lifecycle::{state_directory, unusable};
@@ -69,18 +69,11 @@ pub async fn load_or_create(
         }
     };
     // Create the log before the identity, so that an identity without a log always means that the log was lost.
-    let started = log::begin(
-        &*environment.disk,
-        &config.data.join("log"),
-        log::Identity { cluster, node },
-    );
-    started.map_err(|error| StartError::Store(error.to_string()))?;
     let identity = StoredIdentity {
-        cluster,
         node,
-        nonce,
-        level: Level(1),
+        ..unfinished(cluster)
     };
+    log::begin(&*environment.disk, &config.data.join("log"), identity.into()).map_err(StartError::store)?;
     identity::write(&*environment.disk, &config.data, &identity).map_err(store)?;
     Ok((identity, config.join.is_none()))
 }
@@ -129,14 +122,10 @@ async fn check_cluster(
         return Ok(());
     };
     let startup_listener = StartupListener::new(environment, stored.nonce);
-    let hello = startup_listener.hello();
-    let response = startup_listener.reject_during(listener, peer::connect(environment, address, &hello));
-    let Ok((_, welcome)) = response.await else {
+    let welcome = startup_listener.identify(listener, address).await;
+    let Some(welcome) = welcome.filter(|welcome| welcome.cluster != stored.cluster) else {
         return Ok(());
     };
-    if welcome.cluster == stored.cluster {
-        return Ok(());
-    }
     Err(StartError::OtherCluster {
         data: config.data.clone(),
         found: format!("{:x}", stored.cluster.0),
@@ -158,17 +147,15 @@ pub async fn require_not_running(
 ) -> Result<(), StartError> {
     // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
     let startup_listener = StartupListener::new(environment, stored.nonce);
-    let hello = startup_listener.hello();
-    let response = startup_listener.reject_during(listener, peer::connect(environment, before, &hello));
-    match response.await {
-        Ok((_, welcome)) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
+    match startup_listener.identify(listener, before).await {
+        Some(welcome) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
             Err(StartError::RunsElsewhere {
                 data: config.data.clone(),
                 node: stored.node,
                 address: before.to_owned(),
             })
         }
-        Ok(_) | Err(_) => Ok(()),
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -189,10 +176,10 @@ async fn join(
                     return Ok((cluster, node));
                 }
                 Err(_) if startup_listener.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
-                Err(error) if error == why => {}
+                Err(error) if error.to_string() == why => {}
                 Err(error) => {
-                    warn!(address, reason = error, "cannot join the cluster yet; retrying");
-                    why = error;
+                    why = error.to_string();
+                    warn!(address, reason = why, "cannot join the cluster yet; retrying");
                 }
             }
             environment.sleep(std::time::Duration::from_millis(500)).await;
@@ -211,22 +198,20 @@ async fn request_join(
     startup_listener: &StartupListener,
     address: &str,
     nonce: u64,
-) -> Result<(ClusterId, NodeId), String> {
-    let register = RegisterNode {
-        nonce,
-        name: config.name.clone(),
-        peer_address: config.peer_address.clone(),
-        http_address: config.http_address.clone(),
-        level_max: config.level_max,
-        binary: env!("CARGO_PKG_VERSION").to_owned(),
-    };
+) -> Result<(ClusterId, NodeId), CallFailure> {
+    let register = config.registration(nonce);
     let send = async |flags: &[bool]| {
         let connected = peer::connect(environment, address, &startup_listener.hello()).await;
-        let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
+        let (mut stream, welcome) = connected.map_err(CallFailure::new)?;
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
-        let reply = call_once(environment, &mut stream, Kind::Join, body).await?;
-        Ok::<_, String>((welcome.cluster, reply))
+        let call = frames::exchange(&mut stream, Frame::new(Kind::Join, 1, body));
+        let reply = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
+        let reply = reply
+            .map_err(|_| CallFailure::new("the request timed out"))?
+            .map_err(CallFailure::new)?;
+        let reply = reply.ok_or_else(|| CallFailure::new("the connection was closed"))?;
+        Ok::<_, CallFailure>((welcome.cluster, reply))
     };
     // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces
     // a lost member of the same name only if its name was set explicitly.
@@ -241,29 +226,11 @@ async fn request_join(
         None => send(&[]).await?,
     };
     if reply.kind != Kind::Response {
-        return Err(String::from_utf8_lossy(&reply.body).into_owned());
+        return Err(CallFailure::new(String::from_utf8_lossy(&reply.body)));
     }
-    match Proposed::from_bytes(&reply.body).map_err(|error| error.to_string())? {
+    match Proposed::from_bytes(&reply.body).map_err(CallFailure::new)? {
         Proposed::Registered(node) => Ok((cluster, node)),
-        Proposed::Refused(reason) => Err(reason),
-        Proposed::Done(_) => Err("the cluster did not assign a node id".to_owned()),
+        Proposed::Refused(reason) => Err(CallFailure::new(reason)),
+        Proposed::Done(_) => Err(CallFailure::new("the cluster did not assign a node id")),
     }
-}
-
-/// Makes one call on a connection that has completed its handshake.
-async fn call_once(
-    environment: &Environment,
-    stream: &mut Box<dyn Stream>,
-    kind: Kind,
-    body: Vec<u8>,
-) -> Result<Frame, String> {
-    let text = |error: std::io::Error| error.to_string();
-    let call = async {
-        let (id, body) = (1, body.into());
-        frames::write(stream, &Frame { kind, id, body }).await?;
-        frames::read(stream).await
-    };
-    let reply = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
-    let reply = reply.map_err(|_| "the request timed out".to_owned())?.map_err(text)?;
-    reply.ok_or_else(|| "the connection was closed".to_owned())
 }

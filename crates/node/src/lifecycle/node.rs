@@ -8,7 +8,7 @@ use std::time::Duration;
 use environment::channel::{mpsc, oneshot};
 use environment::{Environment, FileLock, Listener};
 use host::Registry;
-use machine::{Cluster, Level, NodeId};
+use machine::{Cluster, Level, NodeId, RegisterNode};
 use parking_lot::Mutex;
 use store::log::{Log, LogOptions};
 use store::state::{Backend, StateOptions};
@@ -20,7 +20,7 @@ use crate::members::leadership::transfer_leadership;
 use crate::pipeline::driver::Event;
 use crate::service::handle::Handle;
 use crate::service::metrics_page::Observed;
-use crate::state::lifecycle::{ExitReason, Lifecycle};
+use crate::state::lifecycle::ExitReason;
 use crate::storage::applier_message::ApplierMessage;
 use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 use crate::streams::retention::Retention;
@@ -60,6 +60,20 @@ pub struct Config {
     pub retention: Retention,
     /// Options for snapshots, scrubs and the disk reserve.
     pub maintenance: MaintenanceOptions,
+}
+
+impl Config {
+    /// Returns the entry with which the node registers itself.
+    pub(super) fn registration(&self, nonce: u64) -> RegisterNode {
+        RegisterNode {
+            nonce,
+            name: self.name.clone(),
+            peer_address: self.peer_address.clone(),
+            http_address: self.http_address.clone(),
+            level_max: self.level_max,
+            binary: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
 }
 
 /// An error that prevented a node from starting.
@@ -148,11 +162,7 @@ impl StartError {
 /// A running node.
 pub struct Node {
     pub(crate) handle: Arc<Handle>,
-    pub(crate) environment: Environment,
     pub(crate) applier_sender: mpsc::UnboundedSender<ApplierMessage>,
-    pub(crate) log: Log,
-    pub(crate) maintenance: Maintenance,
-    pub(crate) lifecycle: Lifecycle,
     pub(crate) exit_reasons: Mutex<ExitReasons>,
     pub(crate) observed: Arc<Observed>,
     pub(crate) _lock: Box<dyn FileLock>,
@@ -208,13 +218,13 @@ impl Node {
     /// Returns the node's log, for example to compare it with other nodes' logs.
     #[must_use]
     pub fn log(&self) -> Log {
-        self.log.clone()
+        self.handle.log.clone()
     }
 
     /// Returns the handle for snapshots and scrubs.
     #[must_use]
     pub fn maintenance(&self) -> Maintenance {
-        self.maintenance.clone()
+        self.handle.maintenance.clone()
     }
 
     /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
@@ -223,28 +233,25 @@ impl Node {
             owner: &self.exit_reasons,
             exit_reasons: self.exit_reasons.lock().take(),
         };
+        let environment = self.handle.leader.environment();
         let raft = async {
             let failure = loop {
                 match self.handle.group.failure() {
                     Some(failure) => break failure,
-                    None => self.environment.sleep(Duration::from_millis(200)).await,
+                    None => environment.sleep(Duration::from_millis(200)).await,
                 }
             };
-            self.lifecycle.broken(failure);
+            self.handle.maintenance.lifecycle().broken(failure);
             std::future::pending::<()>().await;
         };
         let exit_reason = async {
-            match exit_reasons.exit_reasons.as_mut() {
-                // The sender lives as long as the node, so the channel does not close earlier.
-                Some(receiver) => receiver.recv().await,
-                None => None,
+            // The sender lives as long as the node, so the channel does not close earlier.
+            if let Some(receiver) = &mut exit_reasons.exit_reasons
+                && let Some(exit_reason) = receiver.recv().await
+            {
+                return exit_reason;
             }
-        };
-        let exit_reason = async {
-            match exit_reason.await {
-                Some(exit_reason) => exit_reason,
-                None => std::future::pending().await,
-            }
+            std::future::pending().await
         };
         futures::pin_mut!(raft, exit_reason);
         match futures::future::select(exit_reason, raft).await {
@@ -255,7 +262,10 @@ impl Node {
 
     /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
     pub async fn prepare_to_stop(&self) {
-        self.transfer_leadership().await;
+        let group = &self.handle.group;
+        if group.is_leader() && !transfer_leadership(self.handle.leader.environment(), group).await {
+            warn!("no member took over leadership; any remaining members will elect a leader");
+        }
         self.handle.stopping.store(true, Ordering::Release);
     }
 
@@ -270,13 +280,6 @@ impl Node {
         self.handle.events.send(Event::Stop).ok();
         self.handle.applied_state.close();
         self.handle.group_changed.close();
-        self.log.shutdown().await;
-    }
-
-    async fn transfer_leadership(&self) {
-        let group = &self.handle.group;
-        if group.is_leader() && !transfer_leadership(&self.environment, group, self.handle.node).await {
-            warn!("no member took over leadership; any remaining members will elect a leader");
-        }
+        self.handle.log.shutdown().await;
     }
 }

@@ -9,7 +9,7 @@ use environment::Environment;
 use machine::log::codec::Codec;
 use machine::{
     Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, TableId,
-    Term, catalog_in, restore_row,
+    catalog_in, restore_row,
 };
 use store::format::identity::{self, StoredIdentity};
 use store::log::{Identity, Log, LogOptions, Vote};
@@ -92,11 +92,8 @@ pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog,
             .as_ref()
             .map_or(Ok(()), |_| Err(RestoreError::Rejected(String::new())))
     });
-    found.ok_or_else(|| {
-        scanned
-            .err()
-            .unwrap_or_else(|| RestoreError::Rejected(NO_CATALOG.to_owned()))
-    })
+    let absent = RestoreError::Rejected(NO_CATALOG.to_owned());
+    found.ok_or(scanned.err().unwrap_or(absent))
 }
 
 /// Creates the data directory of a new cluster's first node from a backup. This call blocks.
@@ -145,7 +142,7 @@ pub async fn restore(
     let (node, level, sums) = load(&*backend, reader, &header, cluster, options, &founder)?;
     drop(backend);
     copy_streams(environment, &bundle, &header, data)?;
-    begin_log(environment, &header, data, cluster, node).await?;
+    begin_log(environment, &header, data, Identity { cluster, node }).await?;
     let identity = StoredIdentity {
         cluster,
         node,
@@ -241,17 +238,13 @@ async fn begin_log(
     environment: &Environment,
     header: &Header,
     data: &Path,
-    cluster: ClusterId,
-    node: NodeId,
+    owner: Identity,
 ) -> Result<(), RestoreError> {
-    let owner = Identity { cluster, node };
-    let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
-    let log = opened?.log;
-    let (index, term): (Index, Term) = (header.index, header.term);
-    wait_for(|done| log.purge_through(index, term, done)).await?;
+    let log = Log::open(environment, &data.join("log"), owner, LogOptions::default())?.log;
+    wait_for(|done| log.purge_through(header.index, header.term, done)).await?;
     let vote = Vote {
-        term,
-        node: Some(node),
+        term: header.term,
+        node: Some(owner.node),
         committed: false,
     };
     log.save_vote(vote)?;

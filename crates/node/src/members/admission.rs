@@ -37,12 +37,8 @@ impl MembershipReconciler {
             let now = self.watch.now();
             let caught_up = self.followers.observe(&view.members, &self.log, view.last, now);
             // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
-            let reconciled = timeout(
-                &self.watch.environment,
-                MEMBERS_TIMEOUT,
-                self.reconcile(&view, &caught_up),
-            )
-            .await;
+            let reconciling = self.reconcile(&view, &caught_up);
+            let reconciled = timeout(&self.watch.environment, MEMBERS_TIMEOUT, reconciling).await;
             if reconciled.is_err() {
                 warn!("a membership change is taking a long time; checking again");
             }
@@ -140,11 +136,11 @@ impl MembershipReconciler {
             // Raft has completed the change, and the result will be applied soon.
             return;
         }
+        let staying: Vec<NodeId> = voters.iter().copied().collect();
         let changed = match () {
             () if now == *voters => self.group.drop_learners(&dropped).await,
             () if !voters.contains(&self.group.node()) && !voters.is_disjoint(&now) => {
-                let staying: Vec<NodeId> = voters.iter().copied().collect();
-                transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                transfer_leadership_to(&self.watch.environment, &self.group, &staying).await;
                 return;
             }
             // Check again that only one voter differs, because another node may have been promoted since the plan was
@@ -158,8 +154,7 @@ impl MembershipReconciler {
             () if voters.is_disjoint(&now) => {
                 let started = self.group.begin_voters(voters).await;
                 if started.is_ok() {
-                    let staying: Vec<NodeId> = voters.iter().copied().collect();
-                    transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                    transfer_leadership_to(&self.watch.environment, &self.group, &staying).await;
                 }
                 started
             }

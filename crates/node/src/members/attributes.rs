@@ -1,6 +1,5 @@
 //! Publishes a member's attributes other than its name and addresses. Also clears its drained flag after a restart.
 
-use environment::timeout;
 use machine::{Body, Feature, MemberAttributes, MemberUpdate, UpdateMember};
 use tracing::warn;
 
@@ -36,10 +35,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, own: MemberAttribute
         if let Err(error) = proposer.propose(Body::UpdateMember(note)).await {
             warn!(%error, "cannot publish this node's attributes yet");
         }
-        let noted = watch
-            .state
-            .changed
-            .until(|| watch.catalog().member_attributes(proposer.node()) != metadata);
-        timeout(&watch.environment, ANNOUNCE_RETRY, noted).await.ok();
+        let is_applied = || watch.catalog().member_attributes(proposer.node()) != metadata;
+        watch.until(ANNOUNCE_RETRY, is_applied).await;
     }
 }

@@ -60,7 +60,7 @@ impl LeadershipMonitor {
             if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
                 tenure.handled = index;
                 if node != self.group.node() {
-                    transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &[node]).await;
+                    transfer_leadership_to(&self.watch.environment, &self.group, &[node]).await;
                 }
                 continue;
             }
@@ -80,7 +80,7 @@ impl LeadershipMonitor {
             debug!(target: ELECTION, node = %self.group.node(), reason, candidates = ?able, "looking for a successor");
             if !able.is_empty() {
                 warn!(reason, "this node is unfit to lead; transferring leadership");
-                transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &able).await;
+                transfer_leadership_to(&self.watch.environment, &self.group, &able).await;
             }
             tenure.next = self.watch.now() + HANDOVER_RETRY;
         }
@@ -181,14 +181,14 @@ const HANDOVER_ATTEMPT: Duration = Duration::from_secs(1);
 /// After a handover request, the leader accepts no writes until a new term begins. If no member takes over, the
 /// followers' election timeouts start that term. This node must not call an election: on a slow disk it may not yet
 /// know that it was replaced.
-pub async fn transfer_leadership(environment: &Environment, group: &Group, me: NodeId) -> bool {
+pub async fn transfer_leadership(environment: &Environment, group: &Group) -> bool {
     let voters: Vec<NodeId> = group.view().members.iter().map(|member| member.node).collect();
-    transfer_leadership_to(environment, group, me, &voters).await
+    transfer_leadership_to(environment, group, &voters).await
 }
 
 /// Like [`transfer_leadership`], but considers only the members in `to`.
-pub async fn transfer_leadership_to(environment: &Environment, group: &Group, me: NodeId, to: &[NodeId]) -> bool {
-    let view = group.view();
+pub async fn transfer_leadership_to(environment: &Environment, group: &Group, to: &[NodeId]) -> bool {
+    let (view, me) = (group.view(), group.node());
     let mut others: Vec<_> = view
         .members
         .iter()

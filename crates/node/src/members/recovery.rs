@@ -10,7 +10,7 @@ use machine::log::codec::Codec;
 use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
 use store::format::identity::{self, StoredIdentity};
 use store::format::metadata;
-use store::log::{Identity, Log, LogOptions, Record, Vote};
+use store::log::{Log, LogOptions, Record, Vote};
 use store::state::{Backend, Error as BackendError, State, StateOptions};
 
 use crate::limits::RECOVERY_READ_BYTES;
@@ -79,12 +79,6 @@ pub struct PlannedLog {
     pub last: (Index, Term),
 }
 
-impl From<(ClusterId, (Index, Term))> for PlannedLog {
-    fn from((cluster, last): (ClusterId, (Index, Term))) -> Self {
-        PlannedLog { cluster, last }
-    }
-}
-
 /// A recovery that was written to the survivor's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recovery {
@@ -129,18 +123,12 @@ impl DataDirectory {
                      acknowledged, so it cannot be used for recovery",
                 data.display()
             )));
-        }
-        let owner = Identity {
-            cluster: identity.cluster,
-            node: identity.node,
         };
-        let state = State::open(
-            backend(&state_directory(data, metadata.generation))?,
-            StateOptions::default(),
-        );
+        let backend = backend(&state_directory(data, metadata.generation))?;
+        let state = State::open(backend, StateOptions::default());
         let machine = Machine::load(&state)?;
         let members = checkpoint::load_members(&state)?;
-        let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
+        let opened = Log::open(environment, &data.join("log"), identity.into(), LogOptions::default());
         Ok(DataDirectory {
             log: opened?.log,
             machine,
@@ -201,17 +189,14 @@ pub async fn collect(
 fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
     let (members, catalog) = directory.members()?;
     let applied = directory.machine.applied();
-    let committed = directory
-        .log
-        .read_committed()
-        .map_or(applied, |(index, _)| index.max(applied));
+    let (committed, _) = directory.log.read_committed().unwrap_or_default();
     let names = catalog.cluster.nodes.iter();
     Ok(Survivor {
         cluster: directory.identity.cluster,
         node: directory.identity.node,
         epoch: catalog.epoch(),
         last: directory.last()?,
-        committed,
+        committed: committed.max(applied),
         applied,
         digest: directory.machine.digest(),
         voters: members.voters,
@@ -229,10 +214,9 @@ pub async fn recover(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
     data: &Path,
-    planned: impl Into<PlannedLog>,
+    planned: PlannedLog,
     how: Recover,
 ) -> Result<Recovery, RecoveryError> {
-    let planned = planned.into();
     let directory = DataDirectory::open(environment, &backend, data)?;
     let recovered = if directory.identity.cluster == planned.cluster {
         force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await

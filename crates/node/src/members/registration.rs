@@ -22,6 +22,7 @@ pub struct Registrar {
 
 impl Registrar {
     pub async fn run(mut self, register: RegisterNode) {
+        let node = self.proposer.node();
         let mut registration = Registration {
             register,
             follows: false,
@@ -38,17 +39,13 @@ impl Registrar {
                 continue;
             }
             let catalog = self.watch.catalog();
-            let register = registration.as_of(&catalog, self.proposer.node());
-            if is_registered(&catalog, self.proposer.node(), &register) {
+            let register = registration.as_of(&catalog, node);
+            if is_registered(&catalog, node, &register) {
                 // The local state may be stale after a restart. A different binary may have run on this node in the
                 // meantime and changed the registration.
                 if self.proposer.catch_up().await.is_ok() {
                     let catalog = self.watch.catalog();
-                    if is_registered(
-                        &catalog,
-                        self.proposer.node(),
-                        &registration.as_of(&catalog, self.proposer.node()),
-                    ) {
+                    if is_registered(&catalog, node, &registration.as_of(&catalog, node)) {
                         return;
                     }
                 }
@@ -60,17 +57,10 @@ impl Registrar {
             match self.step(&catalog, &register).await {
                 // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
                 // duplicate registrations.
-                Ok(true) => drop(
-                    timeout(
-                        &self.watch.environment,
-                        ANNOUNCE_RETRY,
-                        self.watch
-                            .state
-                            .changed
-                            .until(|| is_registered(&self.watch.catalog(), self.proposer.node(), &register)),
-                    )
-                    .await,
-                ),
+                Ok(true) => {
+                    let is_applied = || is_registered(&self.watch.catalog(), node, &register);
+                    self.watch.until(ANNOUNCE_RETRY, is_applied).await;
+                }
                 Ok(false) => {}
                 Err(error) => warn!(%error, "cannot register this node yet"),
             }

@@ -41,12 +41,9 @@ impl Duty for Members {
         let is_due = record.stage != Stage::Switched
             && (can || catalog.cluster.members.options.direction == PlanDirection::BeforeData);
         is_due.then(|| {
-            let reason = String::new();
-            let step = Step::Switch;
-            Due::new(
-                Body::ChangeStep(ChangeStep { change, step, reason }),
-                "changing the set of voters",
-            )
+            let (step, reason) = (Step::Switch, String::new());
+            let body = Body::ChangeStep(ChangeStep { change, step, reason });
+            Due::new(body, "changing the set of voters")
         })
     }
 }
@@ -63,11 +60,8 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
             reason: "they have been unresponsive for too long".to_owned(),
             ..PlanMembers::default()
         };
-        let names: Vec<String> = catalog
-            .voters
-            .intersection(dead)
-            .map(|node| catalog.node_name(*node))
-            .collect();
+        let removed = catalog.voters.intersection(dead);
+        let names: Vec<String> = removed.map(|node| catalog.node_name(*node)).collect();
         Due::new(Body::PlanMembers(plan), format!("removing {}", names.join(" and ")))
     })
 }
@@ -87,11 +81,8 @@ fn replacement(view: &LeaderView<'_>, gone: &BTreeSet<NodeId>, is_ready: impl Fn
     };
     let mut new = catalog.learners.iter().filter(|new| is_ready(new));
     let replaced = new.find_map(|new| Some((*new, lost(new)?)));
-    let members = catalog
-        .voters
-        .union(&catalog.learners)
-        .copied()
-        .filter(|node| is_ready(node));
+    let members = catalog.voters.union(&catalog.learners);
+    let members = members.copied().filter(|node| is_ready(node));
     let followed = members.flat_map(|new| catalog.members_with_same_name(new).filter(move |old| *old < new));
     let dropped = followed.filter(|old| gone.contains(old) && catalog.learners.contains(old));
     let dropped: BTreeSet<NodeId> = dropped.collect();

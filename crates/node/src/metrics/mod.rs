@@ -31,6 +31,8 @@ pub struct Metrics {
     pub driver: DriverMetrics,
     /// Counts of rejected or failed requests, by cause.
     pub refused: RejectionMetrics,
+    /// Limits the warnings about a full request queue.
+    overload_warnings: LogThrottle,
     /// Election metrics.
     pub raft: RaftMetrics,
     /// Metrics for each peer.
@@ -58,6 +60,7 @@ pub struct DriverMetrics {
 }
 
 /// Counts of rejected or failed requests, by cause.
+#[derive(Default)]
 pub struct RejectionMetrics {
     pub not_leader: Counter,
     pub outcome_unknown: Counter,
@@ -65,7 +68,6 @@ pub struct RejectionMetrics {
     pub too_large: Counter,
     pub unavailable: Counter,
     pub disk_full: Counter,
-    overload: LogThrottle,
 }
 
 /// Election metrics.
@@ -137,15 +139,8 @@ impl Metrics {
                 entry_commands: Histogram::counts(),
                 in_flight: Gauge::default(),
             },
-            refused: RejectionMetrics {
-                not_leader: Counter::default(),
-                outcome_unknown: Counter::default(),
-                overloaded: Counter::default(),
-                too_large: Counter::default(),
-                unavailable: Counter::default(),
-                disk_full: Counter::default(),
-                overload: LogThrottle::every(OVERLOAD_WARNING_INTERVAL),
-            },
+            refused: RejectionMetrics::default(),
+            overload_warnings: LogThrottle::every(OVERLOAD_WARNING_INTERVAL),
             raft: RaftMetrics::default(),
             peers: PeerMetricsMap::default(),
             apply: ApplyMetrics {
@@ -273,7 +268,7 @@ impl Metrics {
             SubmitError::DiskFull(_) => refused.disk_full.increment(),
             SubmitError::Overloaded(reason) => {
                 refused.overloaded.increment();
-                if let Some(also) = refused.overload.happened(self.clock.now()) {
+                if let Some(also) = self.overload_warnings.happened(self.clock.now()) {
                     warn!(node = %self.node, reason, also_since_the_last_line = also, "rejecting requests because the queue is full");
                 }
             }

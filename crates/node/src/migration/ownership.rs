@@ -30,10 +30,8 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
                     now: catalog.cluster.id,
                     index: *index,
                 };
-                if let Err(reason) = check
-                    .resolve(&clusters, &*commands, addresses)
-                    .await
-                    .map_err(|error| error.to_string())
+                let resolved = check.resolve(&clusters, &*commands, addresses).await;
+                if let Err(reason) = resolved.map_err(|error| error.to_string())
                     && logged.get(other) != Some(&reason)
                 {
                     warn!(

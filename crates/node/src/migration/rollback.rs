@@ -27,13 +27,8 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
         }
         // This cluster was recovered without entries that the successor has, so the changes since the switch are not
         // the only missing data.
-        if catalog
-            .cluster
-            .members
-            .recoveries
-            .iter()
-            .any(|record| record.index == fence.index)
-        {
+        let recoveries = &catalog.cluster.members.recoveries;
+        if recoveries.iter().any(|record| record.index == fence.index) {
             warn!(
                 "the takeover cannot be reverted: this cluster lost entries before it learned that the successor is \
                  serving"

@@ -26,15 +26,7 @@ pub struct AddressBook {
 /// Fails if the connection fails or the node rejects the hello.
 pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> io::Result<AddressBook> {
     let (mut stream, welcome) = super::connect(environment, address, hello).await?;
-    let request = Frame {
-        kind: Kind::AddressBook,
-        id: 1,
-        body: bytes::Bytes::new(),
-    };
-    let call = async {
-        frames::write(&mut stream, &request).await?;
-        frames::read(&mut stream).await
-    };
+    let call = frames::exchange(&mut stream, Frame::new(Kind::AddressBook, 1, Vec::new()));
     let response = timeout(environment, PEER_CALL_TIMEOUT, call).await;
     let known = match response {
         Ok(Ok(Some(frame))) if frame.kind == Kind::Response => BTreeMap::from_bytes(&frame.body).ok(),

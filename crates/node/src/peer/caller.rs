@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use environment::channel::{mpsc, oneshot};
 use environment::{Instant, Stream, timeout};
 use machine::NodeId;
@@ -95,23 +95,18 @@ impl Callers {
         if let Some(caller) = caller {
             return caller.clone();
         }
-        let caller = Caller::new(self.peers.clone(), target, fallback_address.to_owned());
+        let caller = Caller {
+            peers: self.peers.clone(),
+            target,
+            fallback_address: fallback_address.to_owned(),
+            link: Arc::default(),
+        };
         all.insert(target, caller.clone());
         caller
     }
 }
 
 impl Caller {
-    /// Creates a client for `target`. It uses the registered address, or the given fallback if there is none.
-    pub fn new(peers: Peers, target: NodeId, otherwise: String) -> Caller {
-        Caller {
-            peers,
-            target,
-            fallback_address: otherwise,
-            link: Arc::default(),
-        }
-    }
-
     /// Sends a request and waits up to `limit` for the response.
     ///
     /// # Errors
@@ -125,11 +120,8 @@ impl Caller {
         let connection = self.connection().await.map_err(Error::Unreachable)?;
         let refused = || Error::Unreachable(io::ErrorKind::NotConnected.into());
         let (id, wait) = connection.register_call(self.now()).ok_or_else(refused)?;
-        connection
-            .frames
-            .send(Frame { kind, id, body })
-            .await
-            .map_err(|_| refused())?;
+        let frame = Frame { kind, id, body };
+        connection.frames.send(frame).await.map_err(|_| refused())?;
         let response = wait.await.map_err(|_| Error::Lost)?;
         match response.kind {
             Kind::Response => Ok(response.body),
@@ -257,7 +249,7 @@ struct Waiting {
 }
 
 impl Connection {
-    fn start(peers: &Peers, stream: Box<dyn Stream>, patience: Duration, certificate: u64) -> Connection {
+    fn start(peers: &Peers, stream: Box<dyn Stream>, silence_timeout: Duration, certificate: u64) -> Connection {
         let (read, mut write) = tokio::io::split(stream);
         let mut read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
         let (frames, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
@@ -265,21 +257,12 @@ impl Connection {
         let connection = Connection {
             frames,
             waiting: waiting.clone(),
-            silence_timeout: patience,
+            silence_timeout,
             certificate,
         };
         peers.environment().spawn("peer calls, out", async move {
-            let mut out = BytesMut::new();
-            while let Some(frame) = outgoing.recv().await {
-                frames::put(&frame, &mut out);
-                while let Ok(frame) = outgoing.try_recv() {
-                    frames::put(&frame, &mut out);
-                }
-                if write.write_all(&out).await.is_err() || write.flush().await.is_err() {
-                    break;
-                }
-                out.clear();
-            }
+            // After a failed write, the reader fails the pending calls.
+            frames::write_queued(&mut write, &mut outgoing).await.ok();
             write.shutdown().await.ok();
         });
         peers.environment().spawn("peer calls, in", async move {

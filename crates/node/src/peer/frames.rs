@@ -8,9 +8,10 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use environment::Stream;
+use environment::channel::mpsc;
 use machine::log::codec::{self, Codec, Reader};
 use machine::{ClusterId, GroupId, LEVEL_MAX, Level, NodeId, record};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::limits::PEER_FRAME_BYTES_MAX;
 
@@ -21,114 +22,104 @@ pub const VERSION_MIN: u16 = 1;
 /// Highest protocol version that this binary supports.
 pub const VERSION_MAX: u16 = 1;
 
-/// The kind of a frame. Each variant's comment starts with its number on the wire.
+/// The kind of a frame. The discriminant is its number on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// 1: the caller's first frame.
-    Hello,
-    /// 2: accepts a hello.
-    Welcome,
-    /// 3: rejects a hello with a message, after which the connection is closed.
-    Refusal,
-    /// 4: rejects a hello from a removed member with a message, after which the connection is closed.
-    Dismissal,
-    /// 10: an AppendEntries request, as a single call.
-    Append,
-    /// 14: an AppendEntries request on a dedicated streaming connection. Responses are sent in order.
-    AppendStream,
-    /// 11: a vote request.
-    Vote,
-    /// 12: a pre-vote request.
-    PreVote,
-    /// 13: asks the receiver to take over as leader.
-    TransferLeader,
-    /// 20: requests the index that a linearizable read must wait for.
-    ReadIndex,
-    /// 21: proposes one of the caller's own control entries.
-    Propose,
-    /// 22: requests the registration of a new node.
-    Join,
-    /// 23: forwards a client's command to the leader. Requires level 2.
-    Submit,
-    /// 24: forwards an operator's control entry to the leader. Requires level 2.
-    Control,
-    /// 25: forwards a client's batch of commands to the leader, and requests the first replies. Requires level 2.
-    Batch,
-    /// 26: requests the next replies of a batch.
-    BatchNext,
-    /// 27: asks whether the receiver could take over as leader.
-    MayLead,
-    /// 28: requests the fault tolerance from the leader, both currently and under a membership plan.
-    FaultTolerance,
-    /// 29: requests the last entry that a starting node is known to have stored.
-    LastStored,
-    /// 30: offers a snapshot, by its index, to a node that needs entries that the leader has purged.
-    SnapshotOffer,
-    /// 31: requests the header of the newest snapshot. A snapshot is created if none is recent enough.
-    SnapshotHeader,
-    /// 32: requests a chunk of a snapshot.
-    SnapshotRead,
-    /// 33: requests the end of the leader's log.
-    LogEnd,
-    /// 34: requests the leader's peer address.
-    LeaderAddress,
-    /// 35: requests the receiver's wall-clock time.
-    Clock,
-    /// 36: requests the receiver's address, and the addresses that other members have announced to it.
-    AddressBook,
-    /// 37: like 23, but also requests the leader's stage timings.
-    SubmitTimed,
-    /// 100: a successful response.
-    Response,
-    /// 101: an error response, whose body is the message.
-    Failed,
+    /// The caller's first frame.
+    Hello = 1,
+    /// Accepts a hello.
+    Welcome = 2,
+    /// Rejects a hello with a message, after which the connection is closed.
+    Refusal = 3,
+    /// Rejects a hello from a removed member with a message, after which the connection is closed.
+    Dismissal = 4,
+    /// An AppendEntries request, as a single call.
+    Append = 10,
+    /// An AppendEntries request on a dedicated streaming connection. Responses are sent in order.
+    AppendStream = 14,
+    /// A vote request.
+    Vote = 11,
+    /// A pre-vote request.
+    PreVote = 12,
+    /// Asks the receiver to take over as leader.
+    TransferLeader = 13,
+    /// Requests the index that a linearizable read must wait for.
+    ReadIndex = 20,
+    /// Proposes one of the caller's own control entries.
+    Propose = 21,
+    /// Requests the registration of a new node.
+    Join = 22,
+    /// Forwards a client's command to the leader. Requires level 2.
+    Submit = 23,
+    /// Forwards an operator's control entry to the leader. Requires level 2.
+    Control = 24,
+    /// Forwards a client's batch of commands to the leader, and requests the first replies. Requires level 2.
+    Batch = 25,
+    /// Requests the next replies of a batch.
+    BatchNext = 26,
+    /// Asks whether the receiver could take over as leader.
+    MayLead = 27,
+    /// Requests the fault tolerance from the leader, both currently and under a membership plan.
+    FaultTolerance = 28,
+    /// Requests the last entry that a starting node is known to have stored.
+    LastStored = 29,
+    /// Offers a snapshot, by its index, to a node that needs entries that the leader has purged.
+    SnapshotOffer = 30,
+    /// Requests the header of the newest snapshot. A snapshot is created if none is recent enough.
+    SnapshotHeader = 31,
+    /// Requests a chunk of a snapshot.
+    SnapshotRead = 32,
+    /// Requests the end of the leader's log.
+    LogEnd = 33,
+    /// Requests the leader's peer address.
+    LeaderAddress = 34,
+    /// Requests the receiver's wall-clock time.
+    Clock = 35,
+    /// Requests the receiver's address, and the addresses that other members have announced to it.
+    AddressBook = 36,
+    /// Like `Submit`, but also requests the leader's stage timings.
+    SubmitTimed = 37,
+    /// A successful response.
+    Response = 100,
+    /// An error response, whose body is the message.
+    Failed = 101,
 }
 
 impl Kind {
-    const ALL: [(Kind, u8); 29] = [
-        (Kind::Hello, 1),
-        (Kind::Welcome, 2),
-        (Kind::Refusal, 3),
-        (Kind::Dismissal, 4),
-        (Kind::Append, 10),
-        (Kind::AppendStream, 14),
-        (Kind::Vote, 11),
-        (Kind::PreVote, 12),
-        (Kind::TransferLeader, 13),
-        (Kind::ReadIndex, 20),
-        (Kind::Propose, 21),
-        (Kind::Join, 22),
-        (Kind::Submit, 23),
-        (Kind::Control, 24),
-        (Kind::Batch, 25),
-        (Kind::BatchNext, 26),
-        (Kind::MayLead, 27),
-        (Kind::FaultTolerance, 28),
-        (Kind::LastStored, 29),
-        (Kind::SnapshotOffer, 30),
-        (Kind::SnapshotHeader, 31),
-        (Kind::SnapshotRead, 32),
-        (Kind::LogEnd, 33),
-        (Kind::LeaderAddress, 34),
-        (Kind::Clock, 35),
-        (Kind::AddressBook, 36),
-        (Kind::SubmitTimed, 37),
-        (Kind::Response, 100),
-        (Kind::Failed, 101),
+    const ALL: [Kind; 29] = [
+        Kind::Hello,
+        Kind::Welcome,
+        Kind::Refusal,
+        Kind::Dismissal,
+        Kind::Append,
+        Kind::AppendStream,
+        Kind::Vote,
+        Kind::PreVote,
+        Kind::TransferLeader,
+        Kind::ReadIndex,
+        Kind::Propose,
+        Kind::Join,
+        Kind::Submit,
+        Kind::Control,
+        Kind::Batch,
+        Kind::BatchNext,
+        Kind::MayLead,
+        Kind::FaultTolerance,
+        Kind::LastStored,
+        Kind::SnapshotOffer,
+        Kind::SnapshotHeader,
+        Kind::SnapshotRead,
+        Kind::LogEnd,
+        Kind::LeaderAddress,
+        Kind::Clock,
+        Kind::AddressBook,
+        Kind::SubmitTimed,
+        Kind::Response,
+        Kind::Failed,
     ];
 
-    fn number(self) -> u8 {
-        Kind::ALL
-            .iter()
-            .find(|(kind, _)| *kind == self)
-            .map_or(0, |(_, number)| *number)
-    }
-
     fn of(number: u8) -> Option<Kind> {
-        Kind::ALL
-            .iter()
-            .find(|(_, known)| *known == number)
-            .map(|(kind, _)| *kind)
+        Kind::ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 }
 
@@ -140,6 +131,13 @@ pub struct Frame {
     pub id: u64,
     /// The payload, whose format depends on `kind`.
     pub body: Bytes,
+}
+
+impl Frame {
+    pub fn new(kind: Kind, id: u64, body: impl Into<Bytes>) -> Frame {
+        let body = body.into();
+        Frame { kind, id, body }
+    }
 }
 
 /// The caller's first frame.
@@ -221,7 +219,7 @@ pub fn put(frame: &Frame, out: &mut BytesMut) {
     let length = (HEADER_BYTES - 4 + frame.body.len()) as u32;
     let mut head = [0; HEADER_BYTES];
     head[..4].copy_from_slice(&length.to_le_bytes());
-    head[8] = frame.kind.number();
+    head[8] = frame.kind as u8;
     head[9..].copy_from_slice(&frame.id.to_le_bytes());
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &frame.body);
     head[4..8].copy_from_slice(&checksum.to_le_bytes());
@@ -230,11 +228,32 @@ pub fn put(frame: &Frame, out: &mut BytesMut) {
 }
 
 /// Writes one frame.
-pub async fn write(stream: &mut (impl tokio::io::AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
+pub async fn write(stream: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
     let mut out = BytesMut::with_capacity(HEADER_BYTES + frame.body.len());
     put(frame, &mut out);
     stream.write_all(&out).await?;
     stream.flush().await
+}
+
+/// Writes the frames from `queue` until it is closed. Frames that are queued at the same time share one write.
+pub async fn write_queued(stream: &mut (impl AsyncWrite + Unpin), queue: &mut mpsc::Receiver<Frame>) -> io::Result<()> {
+    let mut out = BytesMut::new();
+    while let Some(frame) = queue.recv().await {
+        put(&frame, &mut out);
+        while let Ok(frame) = queue.try_recv() {
+            put(&frame, &mut out);
+        }
+        stream.write_all(&out).await?;
+        stream.flush().await?;
+        out.clear();
+    }
+    Ok(())
+}
+
+/// Sends a request and reads the next frame. Returns `None` if the peer closes the connection instead of responding.
+pub async fn exchange(stream: &mut Box<dyn Stream>, request: Frame) -> io::Result<Option<Frame>> {
+    write(stream, &request).await?;
+    read(stream).await
 }
 
 /// Reads the next frame. Returns `None` if the stream ends cleanly between frames.
@@ -252,8 +271,7 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
     if head.starts_with(b"HTTP") {
         return Err(invalid(
             "received an HTTP response: the address belongs to a proxy or another server, not to a node's peer \
-                 port (--peer)"
-                .to_owned(),
+                 port (--peer)",
         ));
     }
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
@@ -267,7 +285,7 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
     id.copy_from_slice(&head[9..]);
     let body = read_body(stream, length + 4 - HEADER_BYTES).await?;
     if crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &body) != checksum {
-        return Err(invalid("a frame's checksum does not match".to_owned()));
+        return Err(invalid("a frame's checksum does not match"));
     }
     let Some(kind) = Kind::of(head[8]) else {
         return Err(invalid(format!("received a frame of unknown kind {}", head[8])));
@@ -292,8 +310,8 @@ async fn read_body(stream: &mut (impl AsyncRead + Unpin), length: usize) -> io::
     Ok(body.freeze())
 }
 
-fn invalid(text: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text)
+pub fn invalid(text: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
 
 /// The error for a handshake that the peer rejected because this node was removed from the cluster. It contains the
@@ -327,33 +345,15 @@ impl Dismissed {
 /// Fails on an I/O error, or with the peer's message if the peer rejects the hello.
 pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<Welcome> {
     stream.write_all(MAGIC).await?;
-    let body = hello.to_bytes().into();
-    write(
-        stream,
-        &Frame {
-            kind: Kind::Hello,
-            id: 0,
-            body,
-        },
-    )
-    .await?;
-    let response = read(stream)
-        .await?
-        .ok_or_else(|| invalid("the peer closed the connection during the handshake".into()))?;
-    if response.kind == Kind::Dismissal {
-        let reason = String::from_utf8_lossy(&response.body).into_owned();
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason)));
+    let response = exchange(stream, Frame::new(Kind::Hello, 0, hello.to_bytes())).await?;
+    let response = response.ok_or_else(|| invalid("the peer closed the connection during the handshake"))?;
+    let reason = || String::from_utf8_lossy(&response.body).into_owned();
+    match response.kind {
+        Kind::Welcome => Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string())),
+        Kind::Dismissal => Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason()))),
+        Kind::Refusal => Err(invalid(reason())),
+        _ => Err(invalid("the peer sent an unexpected response during the handshake")),
     }
-    if response.kind == Kind::Refusal {
-        return Err(invalid(String::from_utf8_lossy(&response.body).into_owned()));
-    }
-    if response.kind != Kind::Welcome {
-        return Err(invalid(
-            "the peer sent an unexpected response during the handshake".into(),
-        ));
-    }
-    let welcome = Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string()))?;
-    Ok(welcome)
 }
 
 #[cfg(test)]

@@ -2,12 +2,11 @@
 
 use std::io;
 
-use bytes::Bytes;
 use environment::Stream;
 use machine::log::codec::Codec;
 use tokio::io::AsyncReadExt;
 
-use super::frames::{self, Frame, Hello, Kind, MAGIC};
+use super::frames::{self, Frame, Hello, Kind, MAGIC, invalid};
 
 /// Reads the magic bytes and the hello frame that start a connection.
 ///
@@ -23,7 +22,7 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
     }
     match frames::read(stream).await? {
         Some(frame) if frame.kind == Kind::Hello => {
-            Hello::from_bytes(&frame.body).map_err(|error| invalid(&error.to_string()))
+            Hello::from_bytes(&frame.body).map_err(|error| invalid(error.to_string()))
         }
         Some(_) | None => Err(invalid("the first frame is not a hello")),
     }
@@ -34,15 +33,5 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
 /// # Errors
 /// Fails on an I/O error.
 pub async fn refuse(stream: &mut Box<dyn Stream>, kind: Kind, reason: &str) -> io::Result<()> {
-    let refusal = Frame {
-        kind,
-        id: 0,
-        body: Bytes::from(reason.to_owned()),
-    };
-    frames::write(stream, &refusal).await
-}
-
-/// Returns an error for a caller that violates the protocol.
-pub fn invalid(text: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text.to_owned())
+    frames::write(stream, &Frame::new(kind, 0, reason.to_owned())).await
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use environment::{Environment, Stream, timeout};
 use machine::limits::ADDRESS_BYTES_MAX;
-use machine::{ClusterId, Index, LEVEL_MAX, Level, NodeId};
+use machine::{ClusterId, Index, Level, NodeId};
 use parking_lot::Mutex;
 
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
@@ -51,24 +51,20 @@ impl Peers {
         own_address: String,
         applied_state: Arc<AppliedState>,
         metrics: Arc<Metrics>,
+        level_max: Level,
     ) -> Peers {
         Peers {
             environment,
             cluster,
             node: metrics.node,
             address: own_address,
-            level_max: LEVEL_MAX,
+            level_max,
             applied_state,
             metrics,
             announced: Arc::default(),
             levels: Arc::default(),
             dismissed: Arc::default(),
         }
-    }
-
-    /// Overrides the highest level that this node reports supporting.
-    pub fn with_level_max(self, level_max: Level) -> Peers {
-        Peers { level_max, ..self }
     }
 
     /// Returns the reason for the removal of `node`, if it is a former member.
@@ -157,11 +153,8 @@ impl Peers {
     /// Returns the registered peer address of `node`, or `fallback` if it has none.
     pub fn address(&self, node: NodeId, fallback: &str) -> String {
         let catalog = self.applied_state.catalog();
-        catalog
-            .cluster
-            .nodes
-            .get(&node)
-            .map_or_else(|| fallback.to_owned(), |known| known.peer_address.clone())
+        let known = catalog.cluster.nodes.get(&node);
+        known.map_or(fallback, |known| &known.peer_address).to_owned()
     }
 
     /// Records the address that a member announces in its hello. A member that restarted at a new address cannot
@@ -252,11 +245,7 @@ impl Peers {
     /// Returns the last error if all attempts fail.
     pub async fn connect(&self, node: NodeId, fallback: &str) -> io::Result<Box<dyn Stream>> {
         let registered = self.address(node, fallback);
-        let announced = self
-            .announced
-            .lock()
-            .get(&node)
-            .and_then(|addresses| addresses.last().cloned());
+        let announced = self.announced.lock().get(&node).and_then(|all| all.last().cloned());
         match announced.filter(|announced| *announced != registered) {
             None => self.connect_at(node, registered).await,
             Some(announced) => {
@@ -336,6 +325,7 @@ mod tests {
             "a.example:7071".into(),
             applied_state,
             metrics,
+            machine::LEVEL_MAX,
         );
         let hello = Hello::new(ClusterId(7), NodeId(2));
         assert_eq!(peers.caller_certificate_mismatch(&hello, &["b.example".into()]), None);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use environment::channel::Semaphore;
 use environment::{Environment, Listener, Stream, timeout};
 use futures::future::{Either, select};
-use machine::{ClusterId, LEVEL_MAX, NodeId};
+use machine::{ClusterId, NodeId};
 
 use super::frames::{self, Hello, Kind};
 use super::handshake::{read_hello, refuse};
@@ -44,13 +44,17 @@ impl StartupListener {
     /// recognizes its own connections.
     pub fn hello(&self) -> Hello {
         Hello {
-            version_min: frames::VERSION_MIN,
-            version_max: frames::VERSION_MAX,
-            cluster: ClusterId(0),
-            node: NodeId(0),
-            level_max: LEVEL_MAX,
             peer_address: self.mark.clone(),
+            ..Hello::new(ClusterId(0), NodeId(0))
         }
+    }
+
+    /// Returns the identity of the node at `address`, if it accepts a handshake. Rejects incoming connections meanwhile.
+    pub async fn identify(&self, listener: &dyn Listener, address: &str) -> Option<frames::Welcome> {
+        let hello = self.hello();
+        let connecting = super::connect(&self.environment, address, &hello);
+        let (_, welcome) = self.reject_during(listener, connecting).await.ok()?;
+        Some(welcome)
     }
 
     /// Returns whether this node has received its own hello.

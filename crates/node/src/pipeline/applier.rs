@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use environment::channel::{mpsc, oneshot};
 use environment::{Disk, Environment, Instant};
+use futures::future::{Either, select};
 use host::{Host, RehearsalHost};
 use machine::{Index, Level, Output, RowSums, Scanned, Stop, World};
 use parking_lot::RwLock;
@@ -107,10 +108,7 @@ impl Applier {
         let queue = self.queue.clone();
         loop {
             let end = futures::select_biased! {
-                message = futures::FutureExt::fuse(messages.recv()) => match message {
-                    Some(message) => self.handle_message(message, &mut checkpoints).await,
-                    None => Some(End::Stopped),
-                },
+                message = futures::FutureExt::fuse(messages.recv()) => self.handle_message(message, &mut checkpoints).await,
                 batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
                     self.apply_batch(batch, &mut messages, &mut checkpoints).await
                 },
@@ -226,17 +224,13 @@ impl Applier {
             let message = {
                 let (reached, message) = (flushed.reach(last), messages.recv());
                 futures::pin_mut!(reached, message);
-                match futures::future::select(reached, message).await {
-                    futures::future::Either::Left(_) => continue,
-                    futures::future::Either::Right((message, _)) => message,
+                match select(reached, message).await {
+                    Either::Left(_) => continue,
+                    Either::Right((message, _)) => message,
                 }
             };
-            let end = match message {
-                Some(message) => self.handle_message(message, checkpoints).await,
-                None => Some(End::Stopped),
-            };
-            if end.is_some() {
-                return end;
+            if let Some(end) = self.handle_message(message, checkpoints).await {
+                return Some(end);
             }
         }
         None
@@ -286,20 +280,11 @@ impl Applier {
             let why = format!("it could not be rehearsed on this node: {why}");
             self.applied_state.record_rehearsal_failure(change, &why);
         }
-        let machine = &guard.machine;
+        let next = guard.machine.applied().next();
         let summary = AppliedSummary {
-            applied: machine.applied(),
-            time: machine.time(),
-            digest: machine.digest(),
-            catalog: machine.catalog().clone(),
-            consumers: machine.consumers().clone(),
-            kafka: machine.kafka().clone(),
-            comparison: machine.comparison().clone(),
-            marked: machine.marked(),
-            timer_next: machine.timer_next(),
-            failed_at: Some(machine.applied().next())
-                .filter(|next| parked.is_some() && self.quarantine.is_quarantined(*next)),
+            failed_at: (parked.is_some() && self.quarantine.is_quarantined(next)).then_some(next),
             parked,
+            ..AppliedSummary::of(&guard.machine)
         };
         drop(guard);
         if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
@@ -389,19 +374,22 @@ impl Applier {
         let waited = async move {
             let sleep = retry.sleep(PARK_RETRY);
             futures::pin_mut!(woken, sleep);
-            futures::future::select(woken, sleep).await;
+            select(woken, sleep).await;
         };
         futures::pin_mut!(waited);
         let message = messages.recv();
         futures::pin_mut!(message);
-        match futures::future::select(waited, message).await {
-            futures::future::Either::Left(_) => None,
-            futures::future::Either::Right((Some(message), _)) => self.handle_message(message, checkpoints).await,
-            futures::future::Either::Right((None, _)) => Some(End::Stopped),
+        match select(waited, message).await {
+            Either::Left(_) => None,
+            Either::Right((message, _)) => self.handle_message(message, checkpoints).await,
         }
     }
 
-    async fn handle_message(&mut self, message: ApplierMessage, checkpoints: &mut Checkpoints) -> Option<End> {
+    async fn handle_message(&mut self, message: Option<ApplierMessage>, checkpoints: &mut Checkpoints) -> Option<End> {
+        let Some(message) = message else {
+            // The channel is closed.
+            return Some(End::Stopped);
+        };
         match message {
             ApplierMessage::Checkpointed(Ok(Done { written, plan })) => {
                 match plan {
@@ -431,7 +419,7 @@ impl Applier {
             ApplierMessage::Stop(done) => {
                 let end = match self.last_checkpoint(checkpoints) {
                     Ok(()) => End::Stopped,
-                    Err(reason) => End::Halted(reason),
+                    Err(error) => End::Halted(error.to_string()),
                 };
                 done.send(()).ok();
                 return Some(end);
@@ -526,33 +514,25 @@ impl Applier {
     fn record_level(&mut self) -> Result<(), StorageError> {
         let level = self.applied_state.summary().catalog.cluster.level;
         if level > self.level_recorded {
-            let lifecycle = self.quarantine.lifecycle();
-            let raised = identity::raise(&*self.environment.disk, lifecycle.data(), level);
-            raised?;
+            identity::raise(&*self.environment.disk, self.quarantine.lifecycle().data(), level)?;
             self.level_recorded = level;
         }
         Ok(())
     }
 
     /// Writes the final checkpoint synchronously. Blocking the apply thread is acceptable during shutdown.
-    fn last_checkpoint(&mut self, checkpoints: &Checkpoints) -> Result<(), String> {
+    fn last_checkpoint(&mut self, checkpoints: &Checkpoints) -> Result<(), StorageError> {
         if checkpoints.running {
             info!("a checkpoint is in progress; later entries will be replayed from the log");
             return Ok(());
         }
-        match self.begin_checkpoint(false).map_err(|error| error.to_string())? {
-            Some(job) => {
-                let done = self
-                    .metrics
-                    .checkpoint(|| job.write())
-                    .map_err(|error| error.to_string())?;
-                drop(self.shared.write().state.finish(done.written));
-                let trimmed = self.streams.trimmed();
-                checkpoint::remove(self.streams.remove_trimmed(&trimmed));
-                Ok(())
-            }
-            None => Ok(()),
+        if let Some(job) = self.begin_checkpoint(false)? {
+            let done = self.metrics.checkpoint(|| job.write())?;
+            drop(self.shared.write().state.finish(done.written));
+            let trimmed = self.streams.trimmed();
+            checkpoint::remove(self.streams.remove_trimmed(&trimmed));
         }
+        Ok(())
     }
 }
 

@@ -136,18 +136,12 @@ pub fn decode_append(frame: &Bytes) -> Result<AppendEntriesRequest<Types>, Error
     let count = reader.count()?;
     let mut entries = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
-        let (index, term, kind) = (
-            Codec::decode(&mut reader)?,
-            Codec::decode(&mut reader)?,
-            Codec::decode(&mut reader)?,
-        );
-        let payload = frame.slice_ref(reader.bytes()?);
         entries.push(from_record(Record {
-            index,
-            term,
-            kind,
+            index: Codec::decode(&mut reader)?,
+            term: Codec::decode(&mut reader)?,
+            kind: Codec::decode(&mut reader)?,
             group: GroupId::FIRST,
-            payload,
+            payload: frame.slice_ref(reader.bytes()?),
         })?);
     }
     reader.end()?;
@@ -255,11 +249,9 @@ pub fn encode_transfer(request: &TransferLeaderRequest<Types>) -> Vec<u8> {
 
 pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Error> {
     let mut reader = Reader::new(bytes);
-    let (from, to, last) = (
-        take_vote(&mut reader)?,
-        Codec::decode(&mut reader)?,
-        take_log_id(&mut reader)?,
-    );
+    let from = take_vote(&mut reader)?;
+    let to = Codec::decode(&mut reader)?;
+    let last = take_log_id(&mut reader)?;
     reader.end()?;
     Ok(TransferLeaderRequest::new(from, to, last))
 }

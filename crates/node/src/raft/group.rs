@@ -19,7 +19,7 @@ use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::queue::Queue;
 use super::state_machine::StateMachine;
-use super::types::{Applied, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
+use super::types::{Applied, LogId, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
 use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN};
 use crate::metrics::Metrics;
 use crate::peer::Peers;
@@ -49,8 +49,6 @@ pub struct GroupParts {
     pub log_keep_entries: u64,
     /// Whether this node may start elections.
     pub campaigns: bool,
-    /// The node's metrics.
-    pub metrics: Arc<Metrics>,
 }
 
 /// This node's handle to the Raft group.
@@ -58,7 +56,6 @@ pub struct GroupParts {
 pub struct Group {
     raft: Handle,
     callers: Callers,
-    metrics: Arc<Metrics>,
 }
 
 /// The reason that the Raft group could not be started.
@@ -167,24 +164,24 @@ impl Group {
             backoff: "50ms".to_owned(),
             ..openraft::Config::default()
         };
-        let config = Arc::new(config.validate().map_err(|error| GroupStartError::Raft(error.into()))?);
+        let config = Arc::new(config.validate().map_err(start_error)?);
         let applied = parts.applied.and_then(|(index, term)| to_log_id(index, term));
         let membership = match parts.members {
             Some(record) => stored_membership(record)?,
             None => StoredMembership::default(),
         };
-        let snapshot_store = parts.retained.snapshot_store().clone();
-        let machine = StateMachine::new(parts.queue, applied, membership, snapshot_store);
-        let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.metrics.clone());
+        let machine = StateMachine {
+            queue: parts.queue,
+            applied,
+            membership,
+            snapshot_store: parts.retained.snapshot_store().clone(),
+        };
+        let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.peers.metrics().clone());
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
         let raft = Raft::new(node, config, NetworkFactory(callers.clone()), store, machine)
             .await
-            .map_err(|error| GroupStartError::Raft(error.into()))?;
-        Ok(Group {
-            raft,
-            callers,
-            metrics: parts.metrics,
-        })
+            .map_err(start_error)?;
+        Ok(Group { raft, callers })
     }
 
     pub(super) fn handle(&self) -> &Handle {
@@ -192,7 +189,7 @@ impl Group {
     }
 
     pub(super) fn metrics(&self) -> &Metrics {
-        &self.metrics
+        self.callers.peers().metrics()
     }
 
     /// Returns an RPC client for `node` that shares the connection used for heartbeats and votes.
@@ -202,19 +199,11 @@ impl Group {
 
     /// Initializes the group with this node as its only member. Does nothing if the group already exists.
     pub async fn bootstrap(&self, node: NodeId, address: &str) -> Result<(), GroupStartError> {
-        if self
-            .raft
-            .is_initialized()
-            .await
-            .map_err(|error| GroupStartError::Raft(error.into()))?
-        {
+        if self.raft.is_initialized().await.map_err(start_error)? {
             return Ok(());
         }
         let members = std::collections::BTreeMap::from([(node.0, BasicNode::new(address))]);
-        self.raft
-            .initialize(members)
-            .await
-            .map_err(|error| GroupStartError::Raft(error.into()))
+        self.raft.initialize(members).await.map_err(start_error)
     }
 
     /// Returns whether this node believes that it is the leader.
@@ -253,7 +242,7 @@ impl Group {
         self.raft
             .client_write_ff(Payload(payload), Some(responder))
             .await
-            .map_err(|error| GroupError::Refused(error.to_string()))?;
+            .map_err(refused)?;
         Ok(Proposal(completed))
     }
 
@@ -270,7 +259,7 @@ impl Group {
             .responder(responder)
             .with_leader(term.0)
             .await
-            .map_err(|error| GroupError::Refused(error.to_string()))?;
+            .map_err(refused)?;
         Ok(Proposal(completed))
     }
 
@@ -310,33 +299,22 @@ impl Group {
             let acknowledged = metrics.heartbeat.as_ref().and_then(|all| all.get(node)?.as_ref());
             acknowledged.is_some_and(|at| at.elapsed() < Duration::from_millis(2 * ELECTION_MS_MAX))
         };
-        let members = membership
-            .nodes()
-            .map(|(node, _)| MemberView {
-                node: NodeId(*node),
-                voter: voters.contains(node),
-                matched: matched(node),
-                alive: alive(node),
-            })
-            .collect();
+        let members = membership.nodes().map(|(node, _)| MemberView {
+            node: NodeId(*node),
+            voter: voters.contains(node),
+            matched: matched(node),
+            alive: alive(node),
+        });
+        let index_of = |id: Option<&LogId>| id.map(|id| to_index(id.index)).unwrap_or_default();
         View {
             role,
             term: Term(metrics.current_term),
             leader: metrics.current_leader.map(NodeId),
             last: metrics.last_log_index.map(to_index).unwrap_or_default(),
-            committed: metrics
-                .local_committed
-                .as_ref()
-                .map(|id| to_index(id.index))
-                .unwrap_or_default(),
-            members,
+            committed: index_of(metrics.local_committed.as_ref()),
+            members: members.collect(),
             joint: membership.get_joint_config().len() > 1,
-            members_at: metrics
-                .membership_config
-                .log_id()
-                .as_ref()
-                .map(|id| to_index(id.index))
-                .unwrap_or_default(),
+            members_at: index_of(metrics.membership_config.log_id().as_ref()),
         }
     }
 
@@ -392,11 +370,8 @@ impl Group {
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: seen,
         };
-        self.raft
-            .change_membership_if(change, false, [unchanged])
-            .await
-            .map(drop)
-            .map_err(write_error)
+        let changed = self.raft.change_membership_if(change, false, [unchanged]).await;
+        changed.map(drop).map_err(write_error)
     }
 
     /// Replaces the voters by joint consensus, unless the membership changes concurrently. Former voters that are not
@@ -433,11 +408,8 @@ impl Group {
         let seen = self.raft.metrics().borrow_watched().membership_config.clone();
         let before: BTreeSet<u64> = seen.membership().voter_ids().collect();
         let wanted = voters.iter().map(|node| node.0).collect();
-        let nodes = seen
-            .membership()
-            .nodes()
-            .map(|(node, at)| (*node, at.clone()))
-            .collect();
+        let nodes = seen.membership().nodes();
+        let nodes = nodes.map(|(node, at)| (*node, at.clone())).collect();
         self.append_members(vec![before, wanted], nodes, *seen.log_id()).await
     }
 
@@ -445,10 +417,10 @@ impl Group {
         &self,
         voters: Vec<BTreeSet<u64>>,
         nodes: BTreeMap<u64, BasicNode>,
-        seen: Option<openraft::type_config::alias::LogIdOf<Types>>,
+        seen: Option<LogId>,
     ) -> Result<(), GroupError> {
         let membership = super::types::Membership::new(voters, nodes);
-        let membership = membership.map_err(|error| GroupError::Refused(error.to_string()))?;
+        let membership = membership.map_err(refused)?;
         let unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: seen,
         };
@@ -478,11 +450,8 @@ impl Group {
     /// See [`GroupError`].
     pub async fn finish_joint_change(&self) -> Result<(), GroupError> {
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.raft
-            .change_membership(nothing, false)
-            .await
-            .map(drop)
-            .map_err(write_error)
+        let changed = self.raft.change_membership(nothing, false).await;
+        changed.map(drop).map_err(write_error)
     }
 
     /// Starts a leadership transfer to the voter `to`.
@@ -543,6 +512,14 @@ impl Proposal {
     }
 }
 
+fn start_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> GroupStartError {
+    GroupStartError::Raft(error.into())
+}
+
+fn refused(error: impl std::fmt::Display) -> GroupError {
+    GroupError::Refused(error.to_string())
+}
+
 fn write_error(error: RaftError<Types, ClientWriteError<Types>>) -> GroupError {
     match error {
         RaftError::APIError(error) => client_write_error(error),
@@ -571,12 +548,9 @@ pub(super) fn stored_membership(record: Record) -> Result<StoredMembership, Grou
 
 /// Builds the record in which the applier stores the membership with a checkpoint.
 pub fn members_record(index: Index, term: Term, membership: super::types::Membership) -> Option<Record> {
-    from_index(index)?;
     let log_id = to_log_id(index, term)?;
-    Some(codec::to_record(super::types::Entry {
-        log_id,
-        payload: openraft::EntryPayload::Membership(membership),
-    }))
+    let payload = openraft::EntryPayload::Membership(membership);
+    Some(codec::to_record(super::types::Entry { log_id, payload }))
 }
 
 /// Builds a membership record in which `voter` is the only voter and the other nodes are learners.
@@ -607,19 +581,15 @@ pub struct Members {
 
 /// Returns the members if `record` is a membership record.
 pub fn members_of(record: Record) -> Option<Members> {
-    match codec::from_record(record).ok()?.payload {
-        openraft::EntryPayload::Membership(membership) => {
-            let ids = |voters: &BTreeSet<u64>| voters.iter().copied().map(NodeId).collect();
-            Some(Members {
-                voters: membership.get_joint_config().iter().map(ids).collect(),
-                nodes: membership
-                    .nodes()
-                    .map(|(node, at)| (NodeId(*node), at.addr.clone()))
-                    .collect(),
-            })
-        }
-        openraft::EntryPayload::Blank | openraft::EntryPayload::Normal(_) => None,
-    }
+    let openraft::EntryPayload::Membership(membership) = codec::from_record(record).ok()?.payload else {
+        return None;
+    };
+    let ids = |voters: &BTreeSet<u64>| voters.iter().copied().map(NodeId).collect();
+    let nodes = membership.nodes().map(|(node, at)| (NodeId(*node), at.addr.clone()));
+    Some(Members {
+        voters: membership.get_joint_config().iter().map(ids).collect(),
+        nodes: nodes.collect(),
+    })
 }
 
 /// Returns the encoded state machine entry in `record`, if it contains one.

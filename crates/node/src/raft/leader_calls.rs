@@ -109,12 +109,11 @@ impl LeaderCalls {
     /// # Errors
     /// See [`machine::Forwarding`].
     pub async fn forward<T: Codec>(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Result<T, SubmitError> {
-        let not_taken = || SubmitError::NotLeader { leader: Some(leader) };
         let caller = self.caller(leader);
         let call = caller.call(kind, body, PEER_SUBMIT_TIMEOUT);
         let response = call.await.map_err(|error| match error {
             CallError::Lost | CallError::Slow(_) => SubmitError::OutcomeUnknown(error.to_string()),
-            CallError::Unreachable(_) | CallError::Failed(_) => not_taken(),
+            CallError::Unreachable(_) | CallError::Failed(_) => SubmitError::NotLeader { leader: Some(leader) },
         })?;
         match Forwarded::from_bytes(&response) {
             Ok(Forwarded(response)) => response.map_err(|error| map_leader_error(leader, error)),
@@ -130,8 +129,7 @@ impl LeaderCalls {
         if self.group.is_leader() {
             return here.propose(body).await.map(Proposed::from);
         }
-        let leader = self.group.other_leader();
-        let Some(leader) = leader else {
+        let Some(leader) = self.group.other_leader() else {
             return Err(SubmitError::NotLeader { leader: None });
         };
         let entry = Entry { time: TimeMs(0), body };

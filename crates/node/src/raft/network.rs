@@ -165,10 +165,8 @@ impl Network {
             entries: Vec::new(),
             leader_commit: None,
         };
-        match self
-            .append_entries(request, RPCOption::new(PEER_CALL_TIMEOUT / CALL_TIMEOUT_FACTOR))
-            .await?
-        {
+        let option = RPCOption::new(PEER_CALL_TIMEOUT / CALL_TIMEOUT_FACTOR);
+        match self.append_entries(request, option).await? {
             AppendEntriesResponse::HigherVote(higher) => Ok(higher),
             AppendEntriesResponse::Success
             | AppendEntriesResponse::PartialSuccess(_)
@@ -191,11 +189,7 @@ async fn send_appends(
     let mut out = BytesMut::new();
     while let Some(request) = requests.next().await {
         let in_flight = InFlight::new(&request, clock.now());
-        let frame = Frame {
-            kind: Kind::AppendStream,
-            id: 0,
-            body: codec::encode_append(request).into(),
-        };
+        let frame = Frame::new(Kind::AppendStream, 0, codec::encode_append(request));
         frames::put(&frame, &mut out);
         if sent.send(in_flight).is_err()
             || is_outdated()
@@ -386,7 +380,14 @@ mod tests {
             }
         });
         let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
-        let peers = Peers::new(environment, CLUSTER, "127.0.0.1:1".into(), Arc::default(), metrics);
+        let peers = Peers::new(
+            environment,
+            CLUSTER,
+            "127.0.0.1:1".into(),
+            Arc::default(),
+            metrics,
+            machine::LEVEL_MAX,
+        );
         let mut network = NetworkFactory(Callers::new(peers))
             .new_client(2, &BasicNode::new(address))
             .await;

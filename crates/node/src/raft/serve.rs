@@ -17,8 +17,8 @@ use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
 use crate::metrics::debug_log::ELECTION;
-use crate::peer::frames::CallFailure;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::frames::{CallFailure, invalid};
 use crate::state::lifecycle::Lifecycle;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 
@@ -109,31 +109,7 @@ impl PeerService {
                 debug!(target: ELECTION, %node, accepted, "received a leadership transfer");
                 Ok(vec![u8::from(accepted)])
             }
-            Kind::Hello
-            | Kind::Welcome
-            | Kind::Refusal
-            | Kind::Dismissal
-            | Kind::AppendStream
-            | Kind::ReadIndex
-            | Kind::Propose
-            | Kind::Join
-            | Kind::Submit
-            | Kind::Control
-            | Kind::Batch
-            | Kind::BatchNext
-            | Kind::MayLead
-            | Kind::FaultTolerance
-            | Kind::LastStored
-            | Kind::SubmitTimed
-            | Kind::SnapshotOffer
-            | Kind::SnapshotHeader
-            | Kind::SnapshotRead
-            | Kind::LogEnd
-            | Kind::LeaderAddress
-            | Kind::Clock
-            | Kind::AddressBook
-            | Kind::Response
-            | Kind::Failed => Err(CallFailure::new("not a Raft call")),
+            _ => Err(CallFailure::new("not a Raft call")),
         }
     }
 
@@ -163,14 +139,7 @@ impl PeerService {
                     Ok(matched) => codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(matched)),
                     refused @ Err(_) => codec::encode_append_response(&refused.into()),
                 };
-                frames::put(
-                    &Frame {
-                        kind: Kind::Response,
-                        id: 0,
-                        body: body.into(),
-                    },
-                    &mut out,
-                );
+                frames::put(&Frame::new(Kind::Response, 0, body), &mut out);
                 write.write_all(&out).await?;
                 write.flush().await?;
                 out.clear();
@@ -213,13 +182,9 @@ async fn receive_appends(
     let mut frame = first;
     loop {
         if frame.kind != Kind::AppendStream {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "received an unexpected kind of frame in an append stream",
-            ));
+            return Err(invalid("received an unexpected kind of frame in an append stream"));
         }
-        let request = codec::decode_append(&frame.body)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
+        let request = codec::decode_append(&frame.body).map_err(|error| invalid(error.to_string()))?;
         if !has_disk_space(disk_space, &request) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, DISK_FULL));
         }

@@ -22,37 +22,24 @@ use super::types::{LogId, StoredMembership, Types, to_log_id};
 use crate::storage::checkpoint::MembersRow;
 use crate::storage::snapshots::SnapshotStore;
 
+type Snapshot = SnapshotOf<Types, Arc<Header>>;
+
 /// openraft's end of the apply queue.
 pub struct StateMachine {
-    queue: Queue,
+    pub(super) queue: Queue,
     /// The last entry in the checkpoint. openraft starts to apply after it.
-    applied: Option<LogId>,
-    membership: StoredMembership,
-    snapshot_store: SnapshotStore,
+    pub(super) applied: Option<LogId>,
+    pub(super) membership: StoredMembership,
+    pub(super) snapshot_store: SnapshotStore,
 }
 
 impl StateMachine {
-    /// Creates a state machine that resumes after `applied`.
-    pub fn new(
-        queue: Queue,
-        applied: Option<LogId>,
-        membership: StoredMembership,
-        snapshot_store: SnapshotStore,
-    ) -> StateMachine {
-        StateMachine {
-            queue,
-            applied,
-            membership,
-            snapshot_store,
-        }
-    }
-
-    fn newest(&self) -> Result<Option<SnapshotOf<Types, Arc<Header>>>, io::Error> {
+    fn newest(&self) -> io::Result<Option<Snapshot>> {
         self.snapshot_store.newest().map(as_snapshot).transpose()
     }
 }
 
-fn as_snapshot(header: Arc<Header>) -> Result<SnapshotOf<Types, Arc<Header>>, io::Error> {
+fn as_snapshot(header: Arc<Header>) -> io::Result<Snapshot> {
     let last_membership = if header.members.is_empty() {
         StoredMembership::default()
     } else {
@@ -63,14 +50,14 @@ fn as_snapshot(header: Arc<Header>) -> Result<SnapshotOf<Types, Arc<Header>>, io
         last_log_id: to_log_id(header.index, header.term),
         last_membership,
     };
-    Ok(SnapshotOf::<Types, Arc<Header>> { meta, snapshot: header })
+    Ok(Snapshot { meta, snapshot: header })
 }
 
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = Arc<Header>;
     type SnapshotBuilder = Newest;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
     }
 
@@ -94,35 +81,31 @@ impl RaftStateMachine<Types> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Newest {
         // Unreachable, because openraft calls `try_create_snapshot_builder` instead.
-        Newest(SnapshotOf::<Types, Arc<Header>> {
+        Newest(Snapshot {
             meta: SnapshotMetaOf::<Types>::default(),
             snapshot: Arc::new(Header::default()),
         })
     }
 
-    async fn install_snapshot(
-        &mut self,
-        _meta: &SnapshotMetaOf<Types>,
-        _snapshot: Arc<Header>,
-    ) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, _meta: &SnapshotMetaOf<Types>, _snapshot: Arc<Header>) -> io::Result<()> {
         Err(io::Error::other(
             "snapshots are installed before Raft starts, never by openraft",
         ))
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Types, Arc<Header>>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         self.newest()
     }
 }
 
 /// A snapshot builder that returns the newest snapshot on disk.
-pub struct Newest(SnapshotOf<Types, Arc<Header>>);
+pub struct Newest(Snapshot);
 
 impl RaftSnapshotBuilder<Types> for Newest {
     type SnapshotData = Arc<Header>;
 
-    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, Arc<Header>>, io::Error> {
-        Ok(SnapshotOf::<Types, Arc<Header>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        Ok(Snapshot {
             meta: self.0.meta.clone(),
             snapshot: self.0.snapshot.clone(),
         })

@@ -30,11 +30,10 @@ pub(super) struct Succession {
 
 impl Succession {
     pub(super) fn new(group: Group, lifecycle: Lifecycle) -> Succession {
-        let begun = Arc::default();
         Succession {
             group,
             lifecycle,
-            started: begun,
+            started: Arc::default(),
         }
     }
 

@@ -13,7 +13,7 @@ use store::snapshot::{Header, Reader, Snapshots};
 use store::state::{self, Backend, MemoryBackend, State};
 
 use super::overlay_disk::OverlayDisk;
-use super::player::Skips;
+use super::player::{Player, Skips};
 use super::proof::Witnesses;
 use super::{Error, Proof, Replay, Source, Witness};
 use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
@@ -109,6 +109,7 @@ impl Archive {
         let mut warnings = opened.warnings;
         let files = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
         let snapshots = headers(&*disk, &files, source, &mut warnings)?;
+        let reported = copied.digests.iter().map(|reported| (reported.index, reported.digest));
         let archive = Archive {
             disk,
             identity,
@@ -117,11 +118,7 @@ impl Archive {
             witnesses: Witnesses {
                 snapshots,
                 checkpoint: None,
-                reported: copied
-                    .digests
-                    .iter()
-                    .map(|reported| (reported.index, reported.digest))
-                    .collect(),
+                reported: reported.collect(),
             },
             copied: copied.last,
             source,
@@ -174,11 +171,8 @@ impl Archive {
         let noted = self.log.read_committed().map(|(index, _)| index);
         let applied = self.witnesses.checkpoint.as_ref().map(|meta| meta.applied);
         let snapshot = self.witnesses.snapshots.keys().next_back().copied();
-        let known = [noted, applied, snapshot, Some(self.copied)]
-            .into_iter()
-            .flatten()
-            .max();
-        known.unwrap_or_default().min(last)
+        let known = noted.max(applied).max(snapshot).unwrap_or_default();
+        known.max(self.copied).min(last)
     }
 
     /// Returns the indexes from which a replay can start, oldest first. Zero means the beginning of the log.
@@ -205,13 +199,11 @@ impl Archive {
 
     fn begin(&self, registry: &Registry, from: Option<Index>, to: Option<Index>) -> Result<Replay, Error> {
         let committed = self.committed();
-        let start = match start(&self.starts(), committed, from, to)? {
-            Some(start) => start,
-            None => return Err(Error::NoStart(self.log.first())),
-        };
+        let start = start(&self.starts(), committed, from, to)?.ok_or_else(|| Error::NoStart(self.log.first()))?;
         let state = State::open(self.load(start)?, Default::default());
         let last = to.unwrap_or(committed);
-        let mut replay = Replay::with_state(self.log.clone(), registry, state, last, self.witnesses.clone())?;
+        let player = Player::with_state(registry, state)?;
+        let mut replay = Replay::of(self.log.clone(), player, last, self.witnesses.clone());
         replay.source = self.source;
         replay.player.skip(self.skips(start, committed)?);
         if start > Index(0) {
@@ -263,12 +255,8 @@ impl Archive {
     /// Returns the number of digests that a full replay is compared with, not counting the reports in the log.
     #[must_use]
     pub fn witnesses(&self) -> usize {
-        let Witnesses {
-            snapshots,
-            checkpoint: meta,
-            reported,
-        } = &self.witnesses;
-        snapshots.len() + usize::from(meta.is_some()) + reported.len()
+        let witnesses = &self.witnesses;
+        witnesses.snapshots.len() + usize::from(witnesses.checkpoint.is_some()) + witnesses.reported.len()
     }
 }
 
@@ -333,11 +321,7 @@ fn read_identity(disk: &(dyn Disk + 'static), data: &Path, copied: Option<&Copie
         });
     }
     let stored = identity::read(disk, data)?.filter(|stored| stored.node != NodeId(0));
-    let stored = stored.ok_or_else(|| Error::NoNode(data.to_owned()))?;
-    Ok(Identity {
-        cluster: stored.cluster,
-        node: stored.node,
-    })
+    stored.map(Identity::from).ok_or_else(|| Error::NoNode(data.to_owned()))
 }
 
 /// Reads the snapshot headers. An unreadable snapshot produces a warning, except in a copy, which has only its starting

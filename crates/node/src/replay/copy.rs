@@ -46,7 +46,7 @@ impl SnapshotCopy {
     pub fn begin(
         environment: &Environment,
         directory: &Path,
-        owner: impl Into<Identity>,
+        owner: Identity,
         start: Index,
     ) -> Result<SnapshotCopy, Error> {
         let disk = &environment.disk;
@@ -61,7 +61,7 @@ impl SnapshotCopy {
         Ok(SnapshotCopy {
             environment: environment.clone(),
             directory: directory.to_owned(),
-            identity: owner.into(),
+            identity: owner,
             snapshots,
             start,
             file,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use host::{Judge, Registry};
 use machine::{
-    ApplicationVersion, Applications, ChangeId, Contract, EVENT_VERSION_FIRST, Index, Outcome, Schedule, Stop,
+    ApplicationVersion, Applications, ChangeId, Contract, EVENT_VERSION_FIRST, Index, Outcome, Schedule,
     TransformError, Trial, TrialResult, apply_downcasts,
 };
 
@@ -93,7 +93,9 @@ impl DifferenceChecker {
             declared: &self.contract.differences,
             transform: self.transform.as_ref(),
         };
-        self.judge.approves(&trial).map_err(|stop| stopped(index, &stop))
+        self.judge
+            .approves(&trial)
+            .map_err(|stop| Error::stopped(index, stop.reason()))
     }
 
     /// Returns the candidate's events downcast to version `to`, or `None` if no downcast succeeds.
@@ -113,7 +115,7 @@ impl DifferenceChecker {
             match apply_downcasts(transform, &casts, &event.value, &mut self.converter) {
                 Ok(value) => event.value = value,
                 Err(TransformError::Failed(_)) => return Ok(None),
-                Err(TransformError::Stop(stop)) => return Err(stopped(differs.index, &stop)),
+                Err(TransformError::Stop(stop)) => return Err(Error::stopped(differs.index, stop.reason())),
             }
         }
         self.converter.end_entry();
@@ -135,12 +137,5 @@ fn emitted(events: &[EmittedEvent]) -> TrialResult {
     TrialResult {
         events: events.iter().map(seen).collect(),
         ..applied()
-    }
-}
-
-fn stopped(index: Index, stop: &Stop) -> Error {
-    Error::Stopped {
-        index,
-        reason: stop.reason().to_owned(),
     }
 }

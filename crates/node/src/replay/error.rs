@@ -104,6 +104,11 @@ impl Error {
         Error::Unreadable(error.to_string())
     }
 
+    pub(super) fn stopped(index: Index, reason: impl std::fmt::Display) -> Error {
+        let reason = reason.to_string();
+        Error::Stopped { index, reason }
+    }
+
     /// Creates an [`Error::Damaged`] for a node's file. Use [`Error::of`] to change the origin.
     pub(super) fn damaged(error: impl std::fmt::Display) -> Error {
         Error::Damaged {

@@ -146,21 +146,16 @@ impl Player {
                 module: Some(transform::MODULE.to_vec()),
             })?;
         }
-        let Candidate {
-            manifest,
-            contract,
-            code,
-            module,
-        } = candidate;
+        let (manifest, code) = (&candidate.manifest, &candidate.code);
         let index = self.machine.applied();
         let refused = |reason: String| Error::Refused { index, reason };
-        let ready = self.registry.prepare(manifest, code, module.as_deref());
+        let ready = self.registry.prepare(manifest, code, candidate.module.as_deref());
         ready.map_err(|error| refused(error.to_string()))?;
         // The versions that wrote the existing rows no longer convert them, but must still be ready.
         self.prepare()?;
         let forced = self
             .machine
-            .force_version(manifest.clone(), contract.clone(), code.clone());
+            .force_version(manifest.clone(), candidate.contract.clone(), code.clone());
         let forced = forced.map_err(|decision| match decision {
             Decision::Refused { reason, .. } => refused(reason),
             other => refused(format!("{other:?}")),

@@ -219,12 +219,11 @@ impl Recording {
     fn callers(&self) -> Vec<RecordedCaller> {
         let entries = (0..).zip(&self.entries);
         let requests = entries.flat_map(|(entry, recorded)| (0..).zip(&recorded.requests).map(move |it| (entry, it)));
-        let called = requests.filter_map(|(entry, (place, request))| {
-            let caller = Caller::clone(request.caller.as_ref()?);
+        let called = requests.filter_map(|(entry, (position, request))| {
             Some(RecordedCaller {
                 entry,
-                position: place,
-                caller,
+                position,
+                caller: Caller::clone(request.caller.as_ref()?),
             })
         });
         called.collect()
@@ -262,26 +261,19 @@ impl Recording {
             WithCallers::from_bytes(body).map(WithCallers::into_recording)
         };
         let recording = recording.map_err(|error: CodecError| RECORDING.unreadable(path, error.to_string()))?;
-        match recording.check() {
-            Ok(()) => Ok(recording),
-            Err(reason) => Err(RECORDING.unreadable(path, reason)),
-        }
+        recording.check().map_err(|reason| RECORDING.unreadable(path, reason))?;
+        Ok(recording)
     }
 }
 
 impl WithCallers {
     fn into_recording(self) -> Recording {
         let mut recording = self.recording;
-        for RecordedCaller {
-            entry,
-            position: place,
-            caller,
-        } in self.callers
-        {
+        for recorded in self.callers {
             let at = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-            let entry = recording.entries.get_mut(at(entry));
-            if let Some(request) = entry.and_then(|entry| entry.requests.get_mut(at(place))) {
-                request.caller = Some(Arc::new(caller));
+            let entry = recording.entries.get_mut(at(recorded.entry));
+            if let Some(request) = entry.and_then(|entry| entry.requests.get_mut(at(recorded.position))) {
+                request.caller = Some(Arc::new(recorded.caller));
             }
         }
         recording

@@ -2,14 +2,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use host::Registry;
 use machine::log::codec::Codec;
 use machine::{
     Body, Catalog, Decision, Entry, Event, Index, Outcome, Output, Read, ReadError, ReadValue, Reply, Request,
     RequestView, StateDigest, TimeMs, Version,
 };
 use store::log::{Log, Record};
-use store::state::State;
 
 use super::player::Player;
 use super::proof::Witnesses;
@@ -39,7 +37,7 @@ pub struct Replay {
 }
 
 /// The result of replaying one entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Step {
     /// Index of the entry.
     pub index: Index,
@@ -80,18 +78,7 @@ pub struct First {
 }
 
 impl Replay {
-    pub(super) fn with_state(
-        log: Log,
-        registry: &Registry,
-        state: State,
-        last: Index,
-        witnesses: Witnesses,
-    ) -> Result<Replay, Error> {
-        let player = Player::with_state(registry, state)?;
-        Ok(Replay::of(log, player, last, witnesses))
-    }
-
-    fn of(log: Log, player: Player, last: Index, witnesses: Witnesses) -> Replay {
+    pub(super) fn of(log: Log, player: Player, last: Index, witnesses: Witnesses) -> Replay {
         Replay {
             log,
             source: Source::Node,
@@ -145,18 +132,11 @@ impl Replay {
             return Ok(None);
         }
         let record = self.record(index)?;
-        let committed = Committed::read(record).map_err(|error| stopped(index, error))?;
+        let committed = Committed::read(record).map_err(|error| Error::stopped(index, error))?;
         let before = self.player.machine.catalog().clone();
         let mut step = Step {
             index,
-            time: TimeMs::default(),
-            payload: Bytes::new(),
-            replies: Vec::new(),
-            timers: Vec::new(),
-            events: Vec::new(),
-            rules: Vec::new(),
-            firsts: Vec::new(),
-            proofs: Vec::new(),
+            ..Step::default()
         };
         match committed.payload {
             CommittedPayload::Blank => self.player.machine.apply_blank(index),
@@ -187,7 +167,7 @@ impl Replay {
         }
         match self.records.pop_front() {
             Some(record) if record.index == index => Ok(record),
-            Some(_) | None => Err(stopped(index, "it is not in the log")),
+            Some(_) | None => Err(Error::stopped(index, "it is not in the log")),
         }
     }
 
@@ -205,9 +185,8 @@ impl Replay {
         step.events = events;
         let has_response = matches!(output, Output::Decision(Decision::Completed(_)));
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
-        match output {
-            Output::Replies(replies) => step.replies = replies,
-            Output::Decision(_) | Output::Void => {}
+        if let Output::Replies(replies) = output {
+            step.replies = replies;
         }
         match control.map(|entry| entry.body.split_requester().1) {
             Some(Body::Kafka(_)) if has_response => self.show_as_requests(step),
@@ -278,7 +257,7 @@ impl Replay {
         if only_then || self.newly_active.is_empty() {
             return Ok(());
         }
-        let requests = RequestView::all(&step.payload).map_err(|error| stopped(step.index, error))?;
+        let requests = RequestView::all(&step.payload).map_err(|error| Error::stopped(step.index, error))?;
         let from = step.rules.iter().filter_map(|rule| rule.position).min().unwrap_or(0);
         for (place, (request, reply)) in requests.iter().flatten().zip(&step.replies).enumerate() {
             // A retry was handled in an earlier entry, and a command with an expired session never ran.
@@ -363,12 +342,5 @@ impl Replay {
         self.pinned = Some(manifest.application.clone());
         self.newly_active.insert(manifest.application.clone(), manifest.version);
         Ok(refusals)
-    }
-}
-
-fn stopped(index: Index, reason: impl std::fmt::Display) -> Error {
-    Error::Stopped {
-        index,
-        reason: reason.to_string(),
     }
 }

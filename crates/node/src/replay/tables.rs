@@ -10,7 +10,7 @@ use super::Error;
 use super::player::Player;
 
 /// The result of comparing one table.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TableCompared {
     /// The table's name.
     pub table: String,
@@ -72,14 +72,8 @@ pub(super) fn compare_tables(
         // Look up the original table by name, because the id of a table that only the candidate has may belong to a
         // different table in the original state.
         let pairs = pairs(real, real_tables.get(table).copied(), &candidate.state, *id)?;
-        compared.push(compare(
-            candidate,
-            TableName { application, table },
-            real,
-            pairs,
-            samples_max,
-            is_expected,
-        )?);
+        let result = compare(candidate, application, table, real, pairs, samples_max, is_expected)?;
+        compared.push(result);
     }
     candidate.end_reads();
     Ok(compared)
@@ -103,14 +97,10 @@ fn pairs(real: &State, real_id: Option<TableId>, other: &State, id: TableId) -> 
     Ok(pairs)
 }
 
-struct TableName<'a> {
-    application: &'a str,
-    table: &'a str,
-}
-
 fn compare(
     candidate: &mut Player,
-    TableName { application, table }: TableName<'_>,
+    application: &str,
+    table: &str,
     state: &State,
     pairs: Pairs,
     samples_max: usize,
@@ -118,10 +108,7 @@ fn compare(
 ) -> Result<TableCompared, Error> {
     let mut compared = TableCompared {
         table: table.to_owned(),
-        rows_equal: 0,
-        rows_different: 0,
-        rows_unread: 0,
-        samples: Vec::new(),
+        ..TableCompared::default()
     };
     for (key, (real, other)) in pairs {
         if real == other {
@@ -148,9 +135,7 @@ fn compare(
             continue;
         }
         compared.rows_different += 1;
-        let is_unread = [&row.real, &row.other]
-            .iter()
-            .any(|row| matches!(row, RowRead::Failed(_)));
+        let is_unread = matches!(row.real, RowRead::Failed(_)) || matches!(row.other, RowRead::Failed(_));
         compared.rows_unread += u64::from(is_unread);
         if compared.samples.len() < samples_max {
             compared.samples.push(row);

@@ -135,15 +135,11 @@ impl Handle {
             if let Some(error) = &refused {
                 return Err(error.clone());
             }
-            let enqueued = self.enqueue_one(&request, leader_term);
+            let enqueued = self.enqueue_batch(&[request], leader_term);
             refused = enqueued.as_ref().err().cloned();
             enqueued
         };
         requests.into_iter().map(&mut enqueue).collect()
-    }
-
-    fn enqueue_one(&self, request: &Request, leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
-        self.enqueue_batch(std::slice::from_ref(request), leader_term)
     }
 
     fn enqueue_batch(&self, requests: &[Request], leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
@@ -209,7 +205,8 @@ impl Handle {
             return Ok(refused("node_invalid", reason));
         }
         if let Body::PlanMembers(plan) = body.bare()
-            && let Some(reason) = self.degrades(plan).await
+            && let tolerance = fault_tolerance(&self.group, &self.applied_state.catalog(), Some(plan)).await
+            && let Some(reason) = tolerance.degrades(plan)
         {
             return Ok(refused("members_degrade", reason));
         }
@@ -295,12 +292,6 @@ impl Handle {
                  existing node first to replace it",
             newcomer.name
         ))
-    }
-
-    /// Returns the reason to reject a plan that would reduce fault tolerance at any of its steps.
-    async fn degrades(&self, plan: &PlanMembers) -> Option<String> {
-        let fault_tolerance = fault_tolerance(&self.group, &self.applied_state.catalog(), Some(plan)).await;
-        fault_tolerance.degrades(plan)
     }
 
     async fn fault_tolerance_at_leader(&self, plan: Option<PlanMembers>) -> Result<FaultTolerance, SubmitError> {
@@ -390,17 +381,10 @@ impl Handle {
     }
 
     async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {
-        let index = self.fresh().await?;
-        let header = self
-            .maintenance
-            .snapshot(index)
-            .await
-            .map_err(|error| ReadError::Unavailable(error.to_string()))?;
+        let header = self.maintenance.snapshot(self.fresh().await?).await?;
         let snapshot_store = self.maintenance.snapshot_store().clone();
-        let listing = self
-            .maintenance
-            .work("snapshot list", move || snapshot_store.listing(&header));
-        listing.await.map_err(|error| ReadError::Unavailable(error.to_string()))
+        let listing = move || snapshot_store.listing(&header);
+        Ok(self.maintenance.work("snapshot list", listing).await?)
     }
 
     async fn read_snapshot_chunk(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
@@ -410,12 +394,7 @@ impl Handle {
             ))
         })?;
         let chunk = ChunkRequest { index, segment, from };
-        let bytes = self
-            .maintenance
-            .read(chunk)
-            .await
-            .map_err(|error| ReadError::UnknownSnapshot(error.to_string()))?;
-        Ok(bytes.into())
+        self.maintenance.read_for_client(chunk).await
     }
 }
 
@@ -423,12 +402,14 @@ impl Handle {
 fn body_bytes(body: &Body) -> usize {
     match body {
         Body::ModuleChunk(chunk) => chunk.bytes.len(),
-        other => machine::log::codec::Codec::to_bytes(&machine::Entry {
-            time: machine::TimeMs(0),
-            body: other.clone(),
-        })
-        .len(),
+        other => encode_unstamped(other).len(),
     }
+}
+
+/// Encodes `body` as an entry without a time, which the leader assigns.
+fn encode_unstamped(body: &Body) -> Vec<u8> {
+    let (time, body) = (TimeMs(0), body.clone());
+    Entry { time, body }.to_bytes()
 }
 
 fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
@@ -455,11 +436,6 @@ fn stopped() -> SubmitError {
 
 async fn await_replies(enqueued: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
     enqueued?.await.unwrap_or_else(|_| Err(unknown()))
-}
-
-/// Waits for the reply to a single request.
-async fn await_reply(enqueued: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
-    await_replies(enqueued).await.and_then(only)
 }
 
 fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
@@ -491,7 +467,7 @@ impl Commands for Handle {
         let metrics = &*self.metrics;
         let response = |enqueued| -> Pending<'_, _> {
             Box::pin(async move {
-                let responded = await_reply(enqueued).await;
+                let responded = await_replies(enqueued).await.and_then(only);
                 responded.inspect_err(|error| metrics.refused(error))
             })
         };
@@ -511,10 +487,8 @@ impl Commands for Handle {
 
 impl Forwarding for Handle {
     fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>> {
-        Box::pin(
-            self.leader
-                .forward(leader, Kind::Submit, RequestWithCaller(request.clone()).to_bytes()),
-        )
+        let request = RequestWithCaller(request.clone()).to_bytes();
+        Box::pin(self.leader.forward(leader, Kind::Submit, request))
     }
 
     fn submit_timed_to<'a>(
@@ -522,10 +496,8 @@ impl Forwarding for Handle {
         leader: NodeId,
         request: &'a Request,
     ) -> Pending<'a, Result<TimedReply, SubmitError>> {
-        Box::pin(
-            self.leader
-                .forward(leader, Kind::SubmitTimed, RequestWithCaller(request.clone()).to_bytes()),
-        )
+        let request = RequestWithCaller(request.clone()).to_bytes();
+        Box::pin(self.leader.forward(leader, Kind::SubmitTimed, request))
     }
 
     fn submit_in_order_to(
@@ -537,11 +509,7 @@ impl Forwarding for Handle {
     }
 
     fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
-        let (time, body) = (TimeMs(0), body.clone());
-        Box::pin(
-            self.leader
-                .forward(leader, Kind::Control, Entry { time, body }.to_bytes()),
-        )
+        Box::pin(self.leader.forward(leader, Kind::Control, encode_unstamped(body)))
     }
 }
 

@@ -6,10 +6,9 @@ use std::time::Duration;
 use environment::metrics::{Counter, Page};
 use machine::{Index, MemberStatus, NodeId, Role};
 use parking_lot::RwLock;
-use store::log::Log;
 
 use super::handle::Handle;
-use crate::metrics::{EntryTimes, FAILURES, Metrics};
+use crate::metrics::{EntryTimes, FAILURES};
 use crate::raft::Queue;
 use crate::state::shared_state::SharedState;
 
@@ -18,9 +17,7 @@ const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A monitoring handle for a node, which exports its metrics and the status of its components.
 pub struct Observed {
-    pub(crate) metrics: Arc<Metrics>,
     pub(crate) handle: Arc<Handle>,
-    pub(crate) log: Log,
     pub(crate) queue: Queue,
     /// A weak reference, so that a node that restarts within the process can reopen its files while a monitoring handle
     /// for the old node still exists.
@@ -31,13 +28,13 @@ impl Observed {
     /// Returns the node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.metrics.node
+        self.handle.metrics.node
     }
 
     /// Returns the stage timestamps of a recent entry on this node.
     #[must_use]
     pub fn entry(&self, index: Index) -> EntryTimes {
-        self.metrics.entries.times(index)
+        self.handle.metrics.entries.times(index)
     }
 
     /// Writes all of this node's metrics to `page`.
@@ -72,11 +69,8 @@ impl Observed {
             "Members whose id is used by more than one process.",
         )
         .is(self.handle.applied_state.duplicates().len());
-        let (snapshot_store, counts) = (
-            self.handle.maintenance.snapshot_store(),
-            self.handle.maintenance.counts(),
-        );
-        let newest = snapshot_store.newest().map_or(0, |header| header.index.0);
+        let (maintenance, counts) = (&self.handle.maintenance, self.handle.maintenance.counts());
+        let newest = maintenance.snapshot_store().newest().map_or(0, |header| header.index.0);
         page.gauge(
             "seachange_snapshot_index",
             "Index of the newest snapshot, or 0 if there is none.",
@@ -104,7 +98,7 @@ impl Observed {
     }
 
     fn log_part(&self, page: &mut Page) {
-        let metrics = self.log.metrics();
+        let metrics = self.handle.log.metrics();
         page.histogram(
             "seachange_log_write_seconds",
             "Time to write one round of entries to the log.",
@@ -120,13 +114,13 @@ impl Observed {
         page.counter("seachange_log_written_bytes_total", "Bytes written to the log.")
             .is(metrics.bytes.get());
         page.gauge("seachange_log_segments", "Number of log segment files.")
-            .is(self.log.segment_count());
+            .is(self.handle.log.segment_count());
         page.gauge("seachange_log_first_index", "First index in the log.")
-            .is(self.log.first().0);
-        let last = self.log.last().map_or(0, |(index, _)| index.0);
+            .is(self.handle.log.first().0);
+        let last = self.handle.log.last().map_or(0, |(index, _)| index.0);
         page.gauge("seachange_log_last_index", "Last index in the log.")
             .is(last);
-        let flushed = self.log.flushed().unwrap_or_default();
+        let flushed = self.handle.log.flushed().unwrap_or_default();
         page.gauge(
             "seachange_log_flushed_index",
             "Last index that is durable on this node.",
@@ -136,7 +130,7 @@ impl Observed {
 
     fn raft_part(&self, page: &mut Page) {
         let view = self.handle.group.view();
-        let raft = &self.metrics.raft;
+        let raft = &self.handle.metrics.raft;
         page.gauge("seachange_raft_term", "The current term.").is(view.term.0);
         page.gauge("seachange_raft_is_leader", "1 if this node is the leader.")
             .is(view.role == Role::Leader);
@@ -182,42 +176,39 @@ impl Observed {
             "seachange_clock_off_seconds",
             "Absolute difference between this node's clock and the majority of the voters' clocks.",
         )
-        .is(self.metrics.clock_skew_ms.get() as f64 / 1000.0);
+        .is(self.handle.metrics.clock_skew_ms.get() as f64 / 1000.0);
         page.gauge(
             "seachange_log_time_ahead_seconds",
             "Time by which log time is ahead of the majority of the voters' clocks.",
         )
-        .is(self.metrics.log_ahead_ms.get() as f64 / 1000.0);
-        let peers = self.metrics.peers.all();
-        let peers: Vec<_> = peers
-            .iter()
-            .map(|(peer, metrics)| (peer.to_string(), metrics))
-            .collect();
+        .is(self.handle.metrics.log_ahead_ms.get() as f64 / 1000.0);
+        let peers = self.handle.metrics.peers.all().into_iter();
+        let peers: Vec<_> = peers.map(|(peer, metrics)| (peer.to_string(), metrics)).collect();
         let mut append = page.histogram(
             "seachange_peer_append_seconds",
             "Time from sending entries to a peer until the peer has synced them.",
         );
-        peers
-            .iter()
-            .for_each(|(peer, metrics)| append.shows(&[("peer", peer)], &metrics.append));
+        for (peer, metrics) in &peers {
+            append.shows(&[("peer", peer)], &metrics.append);
+        }
         let mut heartbeat = page.histogram(
             "seachange_peer_heartbeat_seconds",
             "Round-trip time of a heartbeat to a peer, which involves no disk I/O.",
         );
-        peers
-            .iter()
-            .for_each(|(peer, metrics)| heartbeat.shows(&[("peer", peer)], &metrics.heartbeat));
+        for (peer, metrics) in &peers {
+            heartbeat.shows(&[("peer", peer)], &metrics.heartbeat);
+        }
         let mut reached = page.gauge("seachange_peer_reached", "1 if the peer is responding to requests.");
-        peers
-            .iter()
-            .for_each(|(peer, metrics)| reached.of(&[("peer", peer)], metrics.is_reached()));
+        for (peer, metrics) in &peers {
+            reached.of(&[("peer", peer)], metrics.is_reached());
+        }
         let mut failures = page.counter(
             "seachange_peer_failures_total",
             "Failed connection attempts, broken connections and request timeouts for a peer.",
         );
-        peers
-            .iter()
-            .for_each(|(peer, metrics)| failures.of(&[("peer", peer)], metrics.failures.get()));
+        for (peer, metrics) in &peers {
+            failures.of(&[("peer", peer)], metrics.failures.get());
+        }
     }
 
     fn driver_part(&self, page: &mut Page) {
@@ -232,7 +223,7 @@ impl Observed {
             "Size in bytes of the requests that are queued or awaiting a reply.",
         )
         .is(bytes);
-        let driver = &self.metrics.driver;
+        let driver = &self.handle.metrics.driver;
         page.histogram("seachange_entry_commands", "Commands batched into one entry.")
             .shows(&[], &driver.entry_commands);
         page.gauge(
@@ -240,7 +231,7 @@ impl Observed {
             "Entries proposed by this node and not yet applied.",
         )
         .is(driver.in_flight.get());
-        let refused = &self.metrics.refused;
+        let refused = &self.handle.metrics.refused;
         let reasons: [(&str, &Counter); 6] = [
             ("not_leader", &refused.not_leader),
             ("outcome_unknown", &refused.outcome_unknown),
@@ -253,23 +244,23 @@ impl Observed {
             "seachange_refusals_total",
             "Requests that this node rejected or could not complete, by reason.",
         );
-        reasons
-            .iter()
-            .for_each(|(reason, count)| refusals.of(&[("reason", reason)], count.get()));
+        for (reason, count) in &reasons {
+            refusals.of(&[("reason", reason)], count.get());
+        }
         page.histogram(
             "seachange_module_compile_seconds",
             "Time to prepare an application version, which is mostly compilation.",
         )
-        .shows(&[], &self.metrics.compile);
+        .shows(&[], &self.handle.metrics.compile);
         page.counter(
             "seachange_module_failures_total",
             "Failed attempts to prepare an application version.",
         )
-        .is(self.metrics.compile_failures.get());
+        .is(self.handle.metrics.compile_failures.get());
     }
 
     fn apply_part(&self, page: &mut Page) {
-        let apply = &self.metrics.apply;
+        let apply = &self.handle.metrics.apply;
         let summary = self.handle.applied_state.summary();
         let committed = self.handle.group.view().committed;
         page.gauge("seachange_applied_index", "Last index applied.")
@@ -311,9 +302,9 @@ impl Observed {
             ("session_expired", apply.session_expired.get()),
         ];
         let mut commands = page.counter("seachange_commands_total", "Commands applied on this node, by outcome.");
-        outcomes
-            .iter()
-            .for_each(|(outcome, count)| commands.of(&[("outcome", outcome)], *count));
+        for (outcome, count) in &outcomes {
+            commands.of(&[("outcome", outcome)], *count);
+        }
         let mut failures = page.counter(
             "seachange_command_failures_total",
             "Commands that failed or trapped, by code.",
@@ -371,10 +362,9 @@ impl Observed {
         page.counter("seachange_stream_written_bytes_total", "Bytes written to streams.")
             .is(streams.bytes_written());
         let mut ends = page.gauge("seachange_stream_end", "Offset of a stream's next event.");
-        streams
-            .ends()
-            .iter()
-            .for_each(|(stream, end)| ends.of(&[("stream", stream)], end.0));
+        for (stream, end) in streams.ends() {
+            ends.of(&[("stream", &stream)], end.0);
+        }
     }
 }
 

@@ -6,11 +6,10 @@ use bytes::Bytes;
 use environment::Environment;
 use machine::log::codec::{Codec, Reader};
 use machine::{
-    Body, Cluster, Entry, Feature, Index, MemberUpdate, NodeId, Pending, PlanMembers, RegisterNode, Request,
-    RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
+    Body, Cluster, Entry, Feature, Index, MemberUpdate, NodeId, PlanMembers, RegisterNode, Request, RequestWithCaller,
+    RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
 };
 
-use super::peer_server::Calls;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
@@ -43,75 +42,75 @@ pub struct PeerCallHandler {
     pub fitness: Fitness,
 }
 
-impl Calls for PeerCallHandler {
-    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, CallFailure>> {
-        Box::pin(async move {
-            match kind {
-                Kind::ReadIndex => encode(self.group.read_index().await),
-                Kind::Propose => {
-                    let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
-                    encode(self.propose(require_node_entry(entry.body)?).await)
-                }
-                Kind::Join => self.handle_join(&body).await,
-                Kind::Submit => {
-                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
-                    self.fitness.count_forwarded(1);
-                    Ok(Forwarded(self.cluster.submit(request).await).to_bytes())
-                }
-                Kind::Batch => {
-                    let RequestsBy(requests) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
-                    self.fitness.count_forwarded(requests.len());
-                    encode(self.batches.begin(requests).await)
-                }
-                Kind::BatchNext => {
-                    let batch = Codec::from_bytes(&body).map_err(CallFailure::new)?;
-                    encode(self.batches.next(batch).await)
-                }
-                Kind::MayLead => self.may_lead(&body).await,
-                Kind::FaultTolerance => self.fault_tolerance(&body).await,
-                Kind::LastStored => self.last_stored_by(&body).await,
-                Kind::SubmitTimed => {
-                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
-                    self.fitness.count_forwarded(1);
-                    Ok(Forwarded(self.submit_timed(request).await).to_bytes())
-                }
-                Kind::Control => {
-                    let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
-                    if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
-                        return Err(CallFailure::new("commands cannot be sent as a control entry"));
-                    }
-                    Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
-                }
-                Kind::SnapshotOffer => {
-                    let offer = Offer::from_bytes(&body).map_err(CallFailure::new)?;
-                    Ok(self.maintenance.offered(offer).to_bytes())
-                }
-                Kind::SnapshotHeader => {
-                    let at_least = Index::from_bytes(&body).map_err(CallFailure::new)?;
-                    self.snapshot_for(caller, at_least).await
-                }
-                Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
-                Kind::LogEnd => encode(self.log_end().await),
-                Kind::LeaderAddress => encode(self.leader.address()),
-                Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
-                Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
-                Kind::Hello
-                | Kind::Welcome
-                | Kind::Refusal
-                | Kind::Dismissal
-                | Kind::Append
-                | Kind::AppendStream
-                | Kind::Vote
-                | Kind::PreVote
-                | Kind::TransferLeader
-                | Kind::Response
-                | Kind::Failed => Err(CallFailure::new("no such call")),
-            }
-        })
-    }
-}
-
 impl PeerCallHandler {
+    /// Handles any request that is not part of Raft, and returns the body of the response.
+    pub async fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Result<Vec<u8>, CallFailure> {
+        match kind {
+            Kind::ReadIndex => encode(self.group.read_index().await),
+            Kind::Propose => {
+                let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
+                if !entry.body.any_node_may_submit() {
+                    return Err(CallFailure::new("a node may only report and register itself"));
+                }
+                encode(self.cluster.propose(entry.body).await.map(Proposed::from))
+            }
+            Kind::Join => self.handle_join(&body).await,
+            Kind::Submit => {
+                let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
+                self.fitness.count_forwarded(1);
+                Ok(Forwarded(self.cluster.submit(request).await).to_bytes())
+            }
+            Kind::Batch => {
+                let RequestsBy(requests) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
+                self.fitness.count_forwarded(requests.len());
+                encode(self.batches.begin(requests).await)
+            }
+            Kind::BatchNext => {
+                let batch = Codec::from_bytes(&body).map_err(CallFailure::new)?;
+                encode(self.batches.next(batch).await)
+            }
+            Kind::MayLead => self.may_lead(&body).await,
+            Kind::FaultTolerance => self.fault_tolerance(&body).await,
+            Kind::LastStored => self.last_stored_by(&body).await,
+            Kind::SubmitTimed => {
+                let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
+                self.fitness.count_forwarded(1);
+                Ok(Forwarded(self.submit_timed(request).await).to_bytes())
+            }
+            Kind::Control => {
+                let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
+                if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
+                    return Err(CallFailure::new("commands cannot be sent as a control entry"));
+                }
+                Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
+            }
+            Kind::SnapshotOffer => {
+                let offer = Offer::from_bytes(&body).map_err(CallFailure::new)?;
+                Ok(self.maintenance.offered(offer).to_bytes())
+            }
+            Kind::SnapshotHeader => {
+                let at_least = Index::from_bytes(&body).map_err(CallFailure::new)?;
+                self.snapshot_for(caller, at_least).await
+            }
+            Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
+            Kind::LogEnd => encode(self.log_end().await),
+            Kind::LeaderAddress => encode(self.leader.address()),
+            Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
+            Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
+            Kind::Hello
+            | Kind::Welcome
+            | Kind::Refusal
+            | Kind::Dismissal
+            | Kind::Append
+            | Kind::AppendStream
+            | Kind::Vote
+            | Kind::PreVote
+            | Kind::TransferLeader
+            | Kind::Response
+            | Kind::Failed => Err(CallFailure::new("a frame of this kind is not a valid request")),
+        }
+    }
+
     /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
     async fn log_end(&self) -> Result<LogEnd, CallFailure> {
         self.group.read_index().await.map_err(CallFailure::new)?;
@@ -188,12 +187,8 @@ impl PeerCallHandler {
         ];
         for what in metadata.into_iter().flatten() {
             let noted = Body::UpdateMember(UpdateMember { node, update: what });
-            if let Proposed::Refused(reason) = self
-                .leader
-                .propose(&*self.cluster, noted)
-                .await
-                .map_err(CallFailure::new)?
-            {
+            let proposed = self.leader.propose(&*self.cluster, noted).await;
+            if let Proposed::Refused(reason) = proposed.map_err(CallFailure::new)? {
                 return Err(CallFailure::new(reason));
             }
         }
@@ -222,13 +217,10 @@ impl PeerCallHandler {
             }
             TransferReason::Slow { .. } => Ok(Vec::new()),
             TransferReason::Unreachable => {
-                let leader = self
-                    .group
-                    .other_leader()
-                    .ok_or_else(|| CallFailure::new("the leader has changed"))?;
-                Ok(reaches(&self.environment, &self.cluster.catalog(), leader)
-                    .await
-                    .to_bytes())
+                let leader = self.group.other_leader();
+                let leader = leader.ok_or_else(|| CallFailure::new("the leader has changed"))?;
+                let is_reachable = reaches(&self.environment, &self.cluster.catalog(), leader).await;
+                Ok(is_reachable.to_bytes())
             }
         }
     }
@@ -258,31 +250,15 @@ impl PeerCallHandler {
 
     async fn fault_tolerance(&self, plan: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(CallFailure::new)?;
-        if self.group.is_leader() {
-            Ok(fault_tolerance(&self.group, &self.cluster.catalog(), plan.as_ref())
-                .await
-                .to_bytes())
-        } else {
-            Err(CallFailure::new("this node is not the leader"))
+        if !self.group.is_leader() {
+            return Err(CallFailure::new("this node is not the leader"));
         }
-    }
-
-    async fn propose(&self, body: Body) -> Result<Proposed, CallFailure> {
-        let decision = self.cluster.propose(body).await.map_err(CallFailure::new)?;
-        Ok(decision.into())
+        let tolerance = fault_tolerance(&self.group, &self.cluster.catalog(), plan.as_ref()).await;
+        Ok(tolerance.to_bytes())
     }
 }
 
 /// Converts a result to its wire form, in which an error is a message.
 fn encode(result: Result<impl Codec, impl std::fmt::Display>) -> Result<Vec<u8>, CallFailure> {
     result.map(|value| value.to_bytes()).map_err(CallFailure::new)
-}
-
-/// Rejects any entry other than a node's own reports and registration.
-fn require_node_entry(body: Body) -> Result<Body, CallFailure> {
-    if body.any_node_may_submit() {
-        Ok(body)
-    } else {
-        Err(CallFailure::new("a node may only report and register itself"))
-    }
 }

@@ -5,20 +5,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use environment::channel::{Semaphore, mpsc};
 use environment::metrics::LogThrottle;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
+use futures::future::{Either, select};
 use machine::log::codec::{Codec, Reader};
-use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};
+use machine::{ClusterId, Level, NodeId, RegisterNode};
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
 
+use super::peer_calls::PeerCallHandler;
 use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
 use crate::peer::Peers;
-use crate::peer::frames::CallFailure;
+use crate::peer::frames::invalid;
 use crate::peer::frames::{self, Frame, Hello, Kind, VERSION_MAX, VERSION_MIN, Welcome};
-use crate::peer::handshake::{invalid, read_hello, refuse};
+use crate::peer::handshake::{read_hello, refuse};
 use crate::raft::PeerService;
 use crate::state::applied_state::AppliedState;
 
@@ -34,13 +35,6 @@ struct ConnectedPeer {
     names: Option<Vec<String>>,
 }
 
-/// The handler for calls other than Raft's.
-pub trait Calls: Send + Sync {
-    /// Handles a call from the node `caller`. An error means that nothing was done, and its message is sent to the
-    /// caller.
-    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, CallFailure>>;
-}
-
 /// The server for the peer port.
 #[derive(Clone)]
 pub struct Server {
@@ -49,7 +43,7 @@ pub struct Server {
     /// The handler for Raft calls.
     pub raft: PeerService,
     /// The handler for all other calls.
-    pub calls: Arc<dyn Calls>,
+    pub calls: Arc<PeerCallHandler>,
     /// The source of the stop signal, which is closed when the node stops.
     pub stop: Arc<AppliedState>,
 }
@@ -59,10 +53,8 @@ impl Server {
     pub async fn run(self, listener: Box<dyn Listener>) {
         let environment = self.peers.environment().clone();
         let permits = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
-        let (handshakes, throttle) = (
-            HostLimit::new(PEER_HANDSHAKES_MAX),
-            Arc::new(LogThrottle::every(LOG_INTERVAL)),
-        );
+        let handshakes = HostLimit::new(PEER_HANDSHAKES_MAX);
+        let throttle = Arc::new(LogThrottle::every(LOG_INTERVAL));
         loop {
             // The semaphore is never closed, so a permit becomes available as soon as a connection ends.
             let Ok(slot) = permits.clone().acquire_owned().await else {
@@ -71,9 +63,9 @@ impl Server {
             let accepted = {
                 let (accept, stop) = (listener.accept(), self.stop.stop.closed());
                 futures::pin_mut!(accept, stop);
-                match futures::future::select(accept, stop).await {
-                    futures::future::Either::Left((accepted, _)) => accepted,
-                    futures::future::Either::Right(_) => return,
+                match select(accept, stop).await {
+                    Either::Left((accepted, _)) => accepted,
+                    Either::Right(_) => return,
                 }
             };
             match accepted {
@@ -82,9 +74,7 @@ impl Server {
                     environment.spawn("peer connection", async move {
                         let (connection, stop) = (server.connection(stream, permit), server.stop.stop.closed());
                         futures::pin_mut!(connection, stop);
-                        if let futures::future::Either::Left((Err(error), _)) =
-                            futures::future::select(connection, stop).await
-                        {
+                        if let Either::Left((Err(error), _)) = select(connection, stop).await {
                             server.log_connection_error(from, &error, &throttle);
                         }
                         drop(slot);
@@ -110,12 +100,8 @@ impl Server {
     async fn connection(&self, stream: Box<dyn Stream>, handshakes: Option<HostPermit>) -> io::Result<()> {
         let handshakes =
             handshakes.ok_or_else(|| invalid("the host has too many connections with incomplete handshakes"))?;
-        let peer = timeout(
-            self.peers.environment(),
-            PEER_HELLO_TIMEOUT,
-            self.accept_handshake(stream),
-        )
-        .await;
+        let handshake = self.accept_handshake(stream);
+        let peer = timeout(self.peers.environment(), PEER_HELLO_TIMEOUT, handshake).await;
         let (stream, peer) = peer.map_err(|_| invalid("the handshake timed out"))??;
         drop(handshakes);
         let hello = &peer.hello;
@@ -151,21 +137,12 @@ impl Server {
             refuse(&mut stream, kind, &refusal).await?;
             return Err(invalid(&refusal));
         }
-        let version = hello.version_max.min(VERSION_MAX);
         let welcome = Welcome {
-            version,
+            version: hello.version_max.min(VERSION_MAX),
             cluster: self.peers.cluster(),
             node: self.peers.node(),
         };
-        frames::write(
-            &mut stream,
-            &Frame {
-                kind: Kind::Welcome,
-                id: 0,
-                body: welcome.to_bytes().into(),
-            },
-        )
-        .await?;
+        frames::write(&mut stream, &Frame::new(Kind::Welcome, 0, welcome.to_bytes())).await?;
         Ok((stream, ConnectedPeer { hello, names }))
     }
 
@@ -218,18 +195,9 @@ impl Server {
     ) -> io::Result<()> {
         let (responses, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
         self.peers.environment().spawn("peer responses", async move {
-            let mut out = BytesMut::new();
-            while let Some(frame) = outgoing.recv().await {
-                frames::put(&frame, &mut out);
-                while let Ok(frame) = outgoing.try_recv() {
-                    frames::put(&frame, &mut out);
-                }
-                if write.write_all(&out).await.is_err() || write.flush().await.is_err() {
-                    return;
-                }
-                out.clear();
+            if frames::write_queued(&mut write, &mut outgoing).await.is_ok() {
+                write.shutdown().await.ok();
             }
-            write.shutdown().await.ok();
         });
         let permits = Arc::new(Semaphore::new(PEER_CALLS_MAX));
         let (caller, mut next) = (peer.hello.node, Some(first));
@@ -239,8 +207,8 @@ impl Server {
                 return Ok(());
             }
             if let Some(reason) = self.join_certificate_mismatch(peer, &frame) {
-                let (kind, body) = (Kind::Failed, Bytes::from(CERTIFICATE_REJECTED));
-                responses.send(Frame { kind, body, ..frame }).await.ok();
+                let rejection = Frame::new(Kind::Failed, frame.id, CERTIFICATE_REJECTED);
+                responses.send(rejection).await.ok();
                 return Err(invalid(&reason));
             }
             let Ok(slot) = permits.clone().acquire_owned().await else {
@@ -263,43 +231,11 @@ impl Server {
             Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => {
                 self.raft.handle_call(frame.kind, frame.body).await
             }
-            Kind::ReadIndex
-            | Kind::Propose
-            | Kind::Join
-            | Kind::Submit
-            | Kind::Control
-            | Kind::Batch
-            | Kind::BatchNext
-            | Kind::MayLead
-            | Kind::FaultTolerance
-            | Kind::LastStored
-            | Kind::SubmitTimed
-            | Kind::SnapshotOffer
-            | Kind::SnapshotHeader
-            | Kind::SnapshotRead
-            | Kind::LogEnd
-            | Kind::LeaderAddress
-            | Kind::Clock
-            | Kind::AddressBook => self.calls.handle_call(caller, frame.kind, frame.body).await,
-            Kind::Hello
-            | Kind::Welcome
-            | Kind::Refusal
-            | Kind::Dismissal
-            | Kind::AppendStream
-            | Kind::Response
-            | Kind::Failed => Err(CallFailure::new("a frame of this kind is not a valid request")),
+            _ => self.calls.handle_call(caller, frame.kind, frame.body).await,
         };
         match responded {
-            Ok(body) => Frame {
-                kind: Kind::Response,
-                id: frame.id,
-                body: body.into(),
-            },
-            Err(failure) => Frame {
-                kind: Kind::Failed,
-                id: frame.id,
-                body: failure.to_string().into(),
-            },
+            Ok(body) => Frame::new(Kind::Response, frame.id, body),
+            Err(failure) => Frame::new(Kind::Failed, frame.id, failure.to_string()),
         }
     }
 }

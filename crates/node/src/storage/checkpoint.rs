@@ -46,18 +46,12 @@ impl MembersRow {
     /// See [`Error`].
     pub fn from_bytes(bytes: &[u8]) -> Result<MembersRow, Error> {
         let mut reader = Reader::new(bytes);
-        let (index, term, kind) = (
-            Codec::decode(&mut reader)?,
-            Codec::decode(&mut reader)?,
-            Codec::decode(&mut reader)?,
-        );
-        let payload = Bytes::copy_from_slice(reader.bytes()?);
         Ok(MembersRow(Record {
-            index,
-            term,
-            kind,
+            index: Codec::decode(&mut reader)?,
+            term: Codec::decode(&mut reader)?,
+            kind: Codec::decode(&mut reader)?,
             group: GroupId::FIRST,
-            payload,
+            payload: Bytes::copy_from_slice(reader.bytes()?),
         }))
     }
 }

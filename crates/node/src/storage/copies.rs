@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use environment::Instant;
 use environment::channel::Semaphore;
-use environment::{Environment, Instant};
-use machine::{ClusterId, CopyId, CopyListing, CopySnapshot, Index, NodeId, ReadError};
+use machine::{CopyId, CopyListing, CopySnapshot, Index, ReadError};
 use parking_lot::Mutex;
 use store::format::SNAPSHOT;
 use store::log::{self, Log, Record, write_page};
@@ -15,12 +15,12 @@ use store::log::{self, Log, Record, write_page};
 use super::maintenance::Maintenance;
 use super::snapshots::ChunkRequest;
 use crate::limits::{COPY_IDLE, COPY_PAGE_BYTES, COPY_PAGE_ENTRIES};
+use crate::peer::Peers;
 use crate::state::applied_state::AppliedState;
 
 /// Serves copies of this node's snapshots and log.
 pub struct Copies {
-    environment: Environment,
-    owner: (ClusterId, NodeId),
+    peers: Peers,
     maintenance: Maintenance,
     log: Log,
     applied_state: Arc<AppliedState>,
@@ -74,16 +74,9 @@ impl CopySlot {
 
 impl Copies {
     /// Creates the copy service for the node `owner`.
-    pub fn new(
-        environment: Environment,
-        owner: (ClusterId, NodeId),
-        maintenance: Maintenance,
-        log: Log,
-        applied_state: Arc<AppliedState>,
-    ) -> Copies {
+    pub fn new(peers: Peers, maintenance: Maintenance, log: Log, applied_state: Arc<AppliedState>) -> Copies {
         Copies {
-            environment,
-            owner,
+            peers,
             maintenance,
             log,
             applied_state,
@@ -102,8 +95,9 @@ impl Copies {
         // later decision to skip that entry.
         let known = committed.min(self.log.flushed().unwrap_or_default());
         let last = known.max(summary.applied);
-        let copy = CopyId(self.environment.chance.next_u64());
-        let taken = self.slot.lock().take(copy, last, self.environment.clock.now());
+        let environment = self.peers.environment();
+        let copy = CopyId(environment.chance.next_u64());
+        let taken = self.slot.lock().take(copy, last, environment.clock.now());
         taken.map_err(|since| {
             ReadError::CopyInProgress(format!(
                 "another client has been copying this node's log for {} s, and a node serves one copy at a time; \
@@ -112,14 +106,8 @@ impl Copies {
             ))
         })?;
         let snapshot_store = self.maintenance.snapshot_store().clone();
-        let found = self
-            .maintenance
-            .work("copy listing", move || snapshot_store.all())
-            .await;
-        let found = found.map_err(|error| {
-            self.end(copy);
-            ReadError::Unavailable(error.to_string())
-        })?;
+        let found = self.maintenance.work("copy listing", move || snapshot_store.all());
+        let found = found.await.inspect_err(|_| self.end(copy))?;
         let snapshots = found.into_iter().map(|(header, bytes)| CopySnapshot {
             index: header.index,
             digest: header.digest,
@@ -127,8 +115,8 @@ impl Copies {
         });
         Ok(CopyListing {
             copy,
-            cluster: self.owner.0,
-            node: self.owner.1,
+            cluster: self.peers.cluster(),
+            node: self.peers.node(),
             first: self.log.first(),
             last,
             applied: summary.applied,
@@ -150,12 +138,7 @@ impl Copies {
             segment: None,
             from,
         };
-        let bytes = self
-            .maintenance
-            .read(chunk)
-            .await
-            .map_err(|error| ReadError::UnknownSnapshot(error.to_string()))?;
-        Ok(bytes.into())
+        self.maintenance.read_for_client(chunk).await
     }
 
     /// Reads a page of entries.
@@ -167,8 +150,7 @@ impl Copies {
         let _turn = self.turn.acquire().await;
         let log = self.log.clone();
         let read = move || Ok(read(&log, from.max(Index(1)), last));
-        let read = self.maintenance.work("copy read", read).await;
-        match read.map_err(|error| ReadError::Unavailable(error.to_string()))? {
+        match self.maintenance.work("copy read", read).await? {
             Ok(records) => Ok(write_page(&records).into()),
             Err(log::Error::Purged { index, first }) => Err(ReadError::EntriesPurged {
                 requested: index,
@@ -184,7 +166,7 @@ impl Copies {
     }
 
     fn enter(&self, copy: CopyId) -> Result<Index, ReadError> {
-        let now = self.environment.clock.now();
+        let now = self.peers.environment().clock.now();
         self.slot.lock().renew(copy, now).ok_or(ReadError::UnknownCopy)
     }
 }

@@ -24,10 +24,7 @@ pub enum Purpose {
 impl Purpose {
     /// Classifies an entry of `bytes` bytes. A large entry may never use the reserve.
     pub fn of(body: &Body, bytes: usize) -> Purpose {
-        if bytes > RESERVE_ENTRY_BYTES_MAX {
-            return Purpose::Normal;
-        }
-        if body.may_use_reserve() {
+        if bytes <= RESERVE_ENTRY_BYTES_MAX && body.may_use_reserve() {
             Purpose::MayUseReserve
         } else {
             Purpose::Normal

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use machine::{Index, StateError};
+use machine::{Index, ReadError, StateError};
 
 use super::snapshots::StorageProblem;
 
@@ -46,5 +46,11 @@ impl StorageError {
     pub(crate) fn file(path: &Path, error: io::Error) -> StorageError {
         let path = path.to_owned();
         StorageError::File { path, error }
+    }
+}
+
+impl From<StorageError> for ReadError {
+    fn from(error: StorageError) -> ReadError {
+        ReadError::Unavailable(error.to_string())
     }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use environment::metrics::Counter;
-use machine::{ClusterId, Index, NodeId, Scanned, Stop};
+use machine::{ClusterId, Index, NodeId, ReadError, Scanned, Stop};
 use store::snapshot::Header;
 use tracing::{info, warn};
 
@@ -18,6 +19,7 @@ use super::repair::{RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
 use crate::limits::{self, REBUILD_RETRY};
+use crate::peer::Peers;
 use crate::peer::frames::Hello;
 use crate::peer::messages::Offer;
 use crate::state::applied_state::AppliedState;
@@ -81,22 +83,22 @@ pub struct MaintenanceCounts {
 }
 
 impl Maintenance {
-    pub fn new(
-        environment: Environment,
-        identity: (ClusterId, NodeId),
+    pub(crate) fn new(
+        environment: &Environment,
+        peers: &Peers,
         retained: ReplayRetention,
-        lifecycle: Lifecycle,
-        applied_state: Arc<AppliedState>,
+        lifecycle: &Lifecycle,
+        applied_state: &Arc<AppliedState>,
         applier: mpsc::UnboundedSender<ApplierMessage>,
     ) -> Maintenance {
         Maintenance(Arc::new(Shared {
-            environment,
-            cluster: identity.0,
-            node: identity.1,
+            environment: environment.clone(),
+            cluster: peers.cluster(),
+            node: peers.node(),
             snapshot_store: retained.snapshot_store().clone(),
             retained,
-            lifecycle,
-            applied_state,
+            lifecycle: lifecycle.clone(),
+            applied_state: applied_state.clone(),
             applier,
             fetching: AtomicBool::new(false),
             counts: MaintenanceCounts::default(),
@@ -125,10 +127,8 @@ impl Maintenance {
     pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, StorageError> {
         if let Some(newest) = self.0.snapshot_store.newest().filter(|header| header.index >= at_least) {
             let (snapshot_store, header) = (self.0.snapshot_store.clone(), newest.clone());
-            if self
-                .work("snapshot files", move || Ok(snapshot_store.is_complete(&header)))
-                .await?
-            {
+            let is_complete = move || Ok(snapshot_store.is_complete(&header));
+            if self.work("snapshot files", is_complete).await? {
                 return Ok(newest);
             }
         }
@@ -152,17 +152,11 @@ impl Maintenance {
     pub async fn create(&self) -> Result<Arc<Header>, StorageError> {
         // Update retention first, because the new snapshot causes older ones to be deleted.
         self.update_replay_retention().await;
-        let (done, wait) = oneshot::channel();
-        self.0
-            .applier
-            .send(ApplierMessage::Snapshot(done))
-            .map_err(|_| StorageError::Stopping)?;
-        let created = self.report_corruption(wait.await).map_err(StorageError::from);
-        if created.is_ok() {
-            // A change may have switched before the snapshot was created, and the log is purged only now.
-            self.update_replay_retention().await;
-        }
-        created.inspect(|_| self.0.counts.snapshots.increment())
+        let created = self.ask_applier(ApplierMessage::Snapshot).await?;
+        // A change may have switched before the snapshot was created, and the log is purged only now.
+        self.update_replay_retention().await;
+        self.0.counts.snapshots.increment();
+        Ok(created)
     }
 
     /// Recomputes which data is retained for replay. A failure is only logged, because it must not prevent a snapshot.
@@ -195,12 +189,7 @@ impl Maintenance {
     /// # Errors
     /// Returns a message if the view cannot be created.
     pub async fn view(&self) -> Result<RowsAsOf, StorageError> {
-        let (done, wait) = oneshot::channel();
-        self.0
-            .applier
-            .send(ApplierMessage::View(done))
-            .map_err(|_| StorageError::Stopping)?;
-        self.report_corruption(wait.await).map_err(StorageError::from)
+        Ok(self.ask_applier(ApplierMessage::View).await?)
     }
 
     /// Reads and verifies all data on disk.
@@ -217,10 +206,7 @@ impl Maintenance {
     }
 
     async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
-        let (done, wait) = oneshot::channel();
-        let unsent = |_| StorageProblem::Failed(STOPPING.to_owned());
-        self.0.applier.send(ApplierMessage::Scan(done)).map_err(unsent)?;
-        let scanned = self.report_corruption(wait.await)?;
+        let scanned = self.ask_applier(ApplierMessage::Scan).await?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
             warn!(
@@ -235,27 +221,26 @@ impl Maintenance {
         Ok(scanned)
     }
 
-    fn report_corruption<T>(
+    /// Sends a request to the applier and waits for the result. Reports any corruption that the applier finds.
+    async fn ask_applier<T>(
         &self,
-        result: Result<Result<T, StorageProblem>, oneshot::error::RecvError>,
+        request: fn(oneshot::Sender<Result<T, StorageProblem>>) -> ApplierMessage,
     ) -> Result<T, StorageProblem> {
-        let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(STOPPING.to_owned())));
-        if let Err(error) = &result {
-            match error {
+        let stopping = || StorageProblem::Failed(STOPPING.to_owned());
+        let (done, wait) = oneshot::channel();
+        self.0.applier.send(request(done)).map_err(|_| stopping())?;
+        wait.await
+            .map_err(|_| stopping())?
+            .inspect_err(|problem| match problem {
                 StorageProblem::Damaged(reason) => self.0.lifecycle.damaged(reason),
                 StorageProblem::LogDamaged(reason) => self.0.lifecycle.log_damaged(reason),
                 StorageProblem::Failed(_) => {}
-            }
-        }
-        result
+            })
     }
 
     async fn check_snapshots(&self) -> Result<(), StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
-        self.work("snapshot check", move || {
-            snapshot_store.check().map_err(StorageError::from)
-        })
-        .await
+        self.work("snapshot check", move || Ok(snapshot_store.check()?)).await
     }
 
     /// Reads one chunk of a snapshot.
@@ -265,6 +250,12 @@ impl Maintenance {
     pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot read", move || snapshot_store.read(&request)).await
+    }
+
+    /// Like [`Maintenance::read`], but for a client, to which any failure means that the snapshot is gone.
+    pub(crate) async fn read_for_client(&self, request: ChunkRequest) -> Result<Bytes, ReadError> {
+        let chunk = self.read(request).await.map(Bytes::from);
+        chunk.map_err(|error| ReadError::UnknownSnapshot(error.to_string()))
     }
 
     /// Runs blocking work on a separate thread. A panic is converted to an error.

@@ -99,16 +99,9 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
 /// Proposes a batch, and returns how long to pause before the next one. The pause enforces the rate limit, and also
 /// limits this work's fraction of the elapsed time. The work therefore slows down as the cluster gets busier.
 async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Duration {
-    let Batch {
-        body,
-        rows,
-        rate,
-        pause_factor,
-    } = batch;
-
-    debug!(target: CHANGE, kind = %VariantName(&body), rows, "proposing a batch of row processing");
+    debug!(target: CHANGE, kind = %VariantName(&batch.body), rows = batch.rows, "proposing a batch of row processing");
     let started = clock.now();
-    match commands.propose(body).await {
+    match commands.propose(batch.body).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
         Err(error) => {
@@ -117,6 +110,6 @@ async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Du
         }
     }
     let took = clock.now() - started;
-    let due = Duration::from_micros(rows.saturating_mul(1_000_000) / rate.max(1));
-    due.saturating_sub(took).max(took.saturating_mul(pause_factor))
+    let due = Duration::from_micros(batch.rows.saturating_mul(1_000_000) / batch.rate.max(1));
+    due.saturating_sub(took).max(took.saturating_mul(batch.pause_factor))
 }

@@ -54,11 +54,8 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
     if crc32c::crc32c(content).to_le_bytes() != *checksum {
         return Err(IDENTITY.unreadable(&path, "its checksum does not match"));
     }
-    let number = |position: usize| {
-        let mut eight = [0; 8];
-        eight.copy_from_slice(&content[BODY + 8 * position..BODY + 8 * (position + 1)]);
-        u64::from_le_bytes(eight)
-    };
+    let (words, _) = content[BODY..].as_chunks();
+    let number = |position: usize| u64::from_le_bytes(words[position]);
     let level = if has_level { number(3) } else { 1 };
     Ok(Some(StoredIdentity {
         cluster: ClusterId(number(0)),
@@ -74,13 +71,8 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
 /// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, identity: &StoredIdentity) -> Result<(), Error> {
     let path = directory.join(IDENTITY_FILE);
-    let StoredIdentity {
-        cluster,
-        node,
-        nonce,
-        level,
-    } = *identity;
-    let (format, numbers) = match level {
+    let (cluster, node, nonce) = (identity.cluster, identity.node, identity.nonce);
+    let (format, numbers) = match identity.level {
         Level(0 | 1) => (IDENTITY_1, vec![cluster.0, node.0, nonce]),
         later => (IDENTITY, vec![cluster.0, node.0, nonce, u64::from(later.0)]),
     };

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use environment::Disk;
-use machine::log::codec;
-use machine::log::codec::{Codec, Reader, put_varint};
-use machine::{Index, NodeId, record};
+use machine::{Index, NodeId, record, variants};
 
 use super::{Error, METADATA, atomic_file};
 use crate::limits::METADATA_BYTES_MAX;
@@ -51,33 +49,11 @@ pub enum Repair {
     },
 }
 
-impl Codec for Repair {
-    fn encode(&self, out: &mut Vec<u8>) {
-        match self {
-            Repair::Install => put_varint(1, out),
-            Repair::Rebuild { reason } => {
-                put_varint(2, out);
-                reason.encode(out);
-            }
-            Repair::RebuildAll { reason } => {
-                put_varint(3, out);
-                reason.encode(out);
-            }
-        }
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, codec::Error> {
-        match reader.varint()? {
-            1 => Ok(Repair::Install),
-            2 => Ok(Repair::Rebuild {
-                reason: Codec::decode(reader)?,
-            }),
-            3 => Ok(Repair::RebuildAll {
-                reason: Codec::decode(reader)?,
-            }),
-            number => Err(reader.unknown("Repair", number)),
-        }
-    }
-}
+variants!(Repair {
+    1 Install {},
+    2 Rebuild { reason },
+    3 RebuildAll { reason },
+});
 
 /// Reads the metadata of the data directory. Returns the default if the file does not exist yet.
 ///

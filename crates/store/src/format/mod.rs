@@ -30,77 +30,37 @@ pub struct Format {
 }
 
 /// A segment of the log.
-pub const LOG_SEGMENT: Format = Format {
-    name: "log segment",
-    magic: *b"SEALOG\r\n",
-    number: 1,
-};
+pub const LOG_SEGMENT: Format = Format::new("log segment", b"SEALOG\r\n", 1);
 /// The vote of a node.
-pub const VOTE: Format = Format {
-    name: "vote",
-    magic: *b"SEAVOTE\n",
-    number: 1,
-};
+pub const VOTE: Format = Format::new("vote", b"SEAVOTE\n", 1);
 /// The last commit position that a node has seen.
-pub const COMMITTED: Format = Format {
-    name: "committed position",
-    magic: *b"SEACOMM\n",
-    number: 1,
-};
+pub const COMMITTED: Format = Format::new("committed position", b"SEACOMM\n", 1);
 /// The rows of the state.
-pub const STATE: Format = Format {
-    name: "state",
-    magic: *b"SEASTAT\n",
-    number: 1,
-};
+pub const STATE: Format = Format::new("state", b"SEASTAT\n", 1);
 /// A segment of a stream.
-pub const STREAM_SEGMENT: Format = Format {
-    name: "stream segment",
-    magic: *b"SEASTRM\n",
-    number: 1,
-};
+pub const STREAM_SEGMENT: Format = Format::new("stream segment", b"SEASTRM\n", 1);
 /// A snapshot of the whole state at one index.
-pub const SNAPSHOT: Format = Format {
-    name: "snapshot",
-    magic: *b"SEASNAP\n",
-    number: 1,
-};
+pub const SNAPSHOT: Format = Format::new("snapshot", b"SEASNAP\n", 1);
 /// The local metadata that a node must read before it opens any other file.
-pub const METADATA: Format = Format {
-    name: "notes",
-    magic: *b"SEANOTE\n",
-    number: 1,
-};
+pub const METADATA: Format = Format::new("notes", b"SEANOTE\n", 1);
 /// The entry at which a node last failed.
-pub const FAULT: Format = Format {
-    name: "fault",
-    magic: *b"SEAFAUL\n",
-    number: 1,
-};
+pub const FAULT: Format = Format::new("fault", b"SEAFAUL\n", 1);
 /// The identity of a data directory. Format 1 is written while the directory contains only data of level 1, so that a
 /// downgrade to the first release remains possible. That release refuses to start on format 2.
-pub const IDENTITY: Format = Format {
-    name: "identity",
-    magic: *b"SEAIDEN\n",
-    number: 2,
-};
+pub const IDENTITY: Format = Format::new("identity", b"SEAIDEN\n", 2);
 /// A recording of an application's commands and their outcomes. Format 2 adds the callers, and is written only if a
 /// command has an authenticated caller.
-pub const RECORDING: Format = Format {
-    name: "recording",
-    magic: *b"SEARECO\n",
-    number: 2,
-};
+pub const RECORDING: Format = Format::new("recording", b"SEARECO\n", 2);
 /// The marker of a copy for replay, which identifies the source of its log and snapshot.
-pub const COPIED: Format = Format {
-    name: "copy marker",
-    magic: *b"SEACOPY\n",
-    number: 1,
-};
+pub const COPIED: Format = Format::new("copy marker", b"SEACOPY\n", 1);
 
 impl Format {
     /// The combined size of the magic and the format number.
     pub const PREFIX_BYTES: usize = 12;
+
+    const fn new(name: &'static str, &magic: &[u8; 8], number: u32) -> Format {
+        Format { name, magic, number }
+    }
 
     /// Returns the magic followed by the format number.
     #[must_use]
@@ -156,6 +116,13 @@ impl Format {
             detail: detail.into(),
         }
     }
+}
+
+/// Returns the number in a file name that consists of 20 digits and `suffix`.
+pub(crate) fn file_number(path: &Path, suffix: &str) -> Option<u64> {
+    let digits = path.file_name()?.to_str()?.strip_suffix(suffix)?;
+    let is_number = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    digits.parse().ok().filter(|_| is_number)
 }
 
 #[cfg(test)]

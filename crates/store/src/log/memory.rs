@@ -69,6 +69,7 @@ pub(super) enum Found {
     Extent(Extent),
 }
 
+#[derive(Default)]
 pub(super) struct Memory {
     purged: Option<(Index, Term)>,
     /// The index after the last record, or `None` if the log has never had a record.
@@ -91,17 +92,8 @@ pub(super) struct Memory {
 impl Memory {
     pub(super) fn new(cache_bytes_max: usize) -> Memory {
         Memory {
-            purged: None,
-            next: None,
-            terms: VecDeque::new(),
-            cache: VecDeque::new(),
-            cache_bytes: 0,
             cache_bytes_max,
-            segments: VecDeque::new(),
-            flushed: None,
-            truncations: 0,
-            waiting: VecDeque::new(),
-            failure: None,
+            ..Memory::default()
         }
     }
 
@@ -278,7 +270,7 @@ impl Memory {
         }
     }
 
-    fn purge(&mut self, index: Index, term: Term) {
+    pub(super) fn purge(&mut self, index: Index, term: Term) {
         if self.purged.is_some_and(|(purged, _)| purged >= index) {
             return;
         }
@@ -419,11 +411,6 @@ impl Memory {
     pub(super) fn replay_truncation(&mut self, from: Index) {
         self.truncate(from);
         self.clear_locations(from);
-    }
-
-    /// Replays a purge that recovery found.
-    pub(super) fn replay_purge(&mut self, index: Index, term: Term) {
-        self.purge(index, term);
     }
 
     /// Locates about `bytes_max` bytes of the records in `from..to`.

@@ -59,8 +59,8 @@ pub struct Identity {
     pub node: NodeId,
 }
 
-impl From<(ClusterId, NodeId)> for Identity {
-    fn from((cluster, node): (ClusterId, NodeId)) -> Self {
+impl From<format::StoredIdentity> for Identity {
+    fn from(format::StoredIdentity { cluster, node, .. }: format::StoredIdentity) -> Identity {
         Identity { cluster, node }
     }
 }
@@ -307,17 +307,11 @@ impl Log {
     pub fn check(&self) -> Result<(), Error> {
         let segments = self.shared.memory.lock().segments();
         for (path, file, salt, end) in segments {
-            let mut bytes = vec![0; end as usize];
-            let read = file.read_at(&mut bytes, 0).map_err(Error::disk(&path))?;
-            bytes.truncate(read);
+            let bytes = file.read_vec_at(end as usize, 0).map_err(Error::disk(&path))?;
             if let Some(sequence) = segment::sequence_of(&path) {
                 segment::Header::decode(&bytes, &path, self.shared.identity, sequence)?;
             }
-            segment::scan_full(&bytes, salt, end).map_err(|damage| Error::Damaged {
-                file: path.clone(),
-                offset: u64::from(damage.offset),
-                detail: damage.detail.to_owned(),
-            })?;
+            segment::scan_full(&bytes, salt, end).map_err(|damage| damage.in_file(&path))?;
         }
         Ok(())
     }
@@ -514,26 +508,17 @@ fn refuse(unsent: Result<(), mpsc::error::SendError<Operation>>) {
 
 impl Extent {
     fn read(self) -> Result<Vec<Record>, Error> {
-        let mut buffer = vec![0; (self.stop - self.start) as usize];
-        let read = self
-            .file
-            .read_at(&mut buffer, u64::from(self.start))
-            .map_err(Error::disk(&self.path))?;
-        buffer.truncate(read);
-        let buffer = Bytes::from(buffer);
+        let length = (self.stop - self.start) as usize;
+        let buffer = self.file.read_vec_at(length, u64::from(self.start));
+        let buffer = Bytes::from(buffer.map_err(Error::disk(&self.path))?);
         let mut records = Vec::with_capacity(self.positions.len());
         for (index, offset) in self.positions {
             let at = (offset - self.start) as usize;
             let detail = match Frame::decode(buffer.get(at..).unwrap_or_default(), self.salt, offset) {
                 Decoded::Frame(frame) if frame.index == index => {
                     let payload = at + record::HEADER_BYTES;
-                    records.push(Record {
-                        index,
-                        term: frame.term,
-                        kind: frame.kind,
-                        group: frame.group,
-                        payload: buffer.slice(payload..payload + frame.payload_bytes as usize),
-                    });
+                    let payload = buffer.slice(payload..payload + frame.payload_bytes as usize);
+                    records.push(frame.with_payload(payload));
                     continue;
                 }
                 Decoded::Frame(_) => "found a different record",
@@ -561,15 +546,10 @@ fn create_directory(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(),
 /// already have voted, and must not vote again.
 fn require_vote(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(), Error> {
     if exists(disk, directory)? {
-        Ok(())
-    } else {
-        Err(format::VOTE
-            .unreadable(
-                &directory.join(VOTE_FILE),
-                "the file is missing, but the log contains records",
-            )
-            .into())
+        return Ok(());
     }
+    let detail = "the file is missing, but the log contains records";
+    Err(format::VOTE.unreadable(&directory.join(VOTE_FILE), detail).into())
 }
 
 fn open_vote(

@@ -47,13 +47,7 @@ pub fn read_page(page: &Bytes) -> Result<Vec<Record>, PageDamaged> {
         };
         let payload = at + HEADER_BYTES;
         let payload_bytes = frame.payload_bytes as usize;
-        records.push(Record {
-            index: frame.index,
-            term: frame.term,
-            kind: frame.kind,
-            group: frame.group,
-            payload: page.slice(payload..payload + payload_bytes),
-        });
+        records.push(frame.with_payload(page.slice(payload..payload + payload_bytes)));
         at += frame_bytes(payload_bytes);
     }
     Ok(records)

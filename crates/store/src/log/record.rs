@@ -127,6 +127,17 @@ impl Frame {
         }
     }
 
+    /// Returns the record that consists of this header and `payload`.
+    pub(super) fn with_payload(&self, payload: Bytes) -> Record {
+        Record {
+            index: self.index,
+            term: self.term,
+            kind: self.kind,
+            group: self.group,
+            payload,
+        }
+    }
+
     /// Appends the encoded frame, for storage at `offset` in the segment with the given salt.
     pub(super) fn encode(&self, payload: &[u8], salt: u32, offset: u32, out: &mut Vec<u8>) {
         let start = out.len();

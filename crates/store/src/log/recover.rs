@@ -7,7 +7,7 @@ use environment::{Disk, File};
 
 use super::memory::{Memory, Segment};
 use super::record::{Frame, Tag};
-use super::segment::{self, Damage, HEADER_BYTES, Header, Scan};
+use super::segment::{self, HEADER_BYTES, Header, Scan};
 use super::writer::Current;
 use super::{Error, Identity};
 use crate::format;
@@ -52,24 +52,20 @@ pub(super) fn recover(
         warnings,
         allows_gap: sequences.first().is_some_and(|first| *first > 1),
     };
-    let mut sequences = sequences.into_iter();
+    let mut segments = sequences
+        .into_iter()
+        .map(|sequence| load(disk, directory, identity, sequence));
     let begins_late = recovered.allows_gap;
     // A segment's header records the durable length of the previous segment, so read one segment ahead.
-    let mut next = sequences
-        .next()
-        .map(|sequence| load(disk, directory, identity, sequence))
-        .transpose()?;
+    let mut next = segments.next().transpose()?;
     while let Some(found) = next {
-        next = sequences
-            .next()
-            .map(|sequence| load(disk, directory, identity, sequence))
-            .transpose()?;
+        next = segments.next().transpose()?;
         let salt = segment::salt(identity, found.sequence);
         let scan = match &next {
             Some(next) => segment::scan_full(&found.bytes, salt, next.header.previous_end),
             None => segment::scan_last(&found.bytes, salt),
         };
-        let scan = scan.map_err(|damage| damaged(&found.path, &damage))?;
+        let scan = scan.map_err(|damage| damage.in_file(&found.path))?;
         replay(&mut recovered, &found, salt, &scan)?;
         if next.is_none() {
             recovered.current = Some(repair_tail(&found, salt, &scan, &mut recovered)?);
@@ -146,11 +142,8 @@ fn split_leftovers(directory: &Path, sequences: &mut Vec<u64>) -> Vec<PathBuf> {
     let gap = (1..sequences.len())
         .rev()
         .find(|at| sequences[*at] != sequences[at - 1] + 1);
-    let before: Vec<u64> = sequences.drain(..gap.unwrap_or(0)).collect();
-    before
-        .iter()
-        .map(|sequence| segment::path(directory, *sequence))
-        .collect()
+    let before = sequences.drain(..gap.unwrap_or(0));
+    before.map(|sequence| segment::path(directory, sequence)).collect()
 }
 
 fn load(disk: &dyn Disk, directory: &Path, identity: Identity, sequence: u64) -> Result<LoadedSegment, Error> {
@@ -170,32 +163,18 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<(Arc<dyn File>, Vec<u8>), Error>
     let file: Arc<dyn File> = Arc::from(disk.open(path).map_err(Error::disk(path))?);
     let length = file.len().map_err(Error::disk(path))?;
     if u32::try_from(length).is_err() {
-        return Err(format::LOG_SEGMENT
-            .unreadable(
-                path,
-                format!("it has {length} bytes, which exceeds the maximum segment size"),
-            )
-            .into());
+        let detail = format!("it has {length} bytes, which exceeds the maximum segment size");
+        return Err(format::LOG_SEGMENT.unreadable(path, detail).into());
     }
-    let mut bytes = vec![0; length as usize];
-    let read = file.read_at(&mut bytes, 0).map_err(Error::disk(path))?;
-    bytes.truncate(read);
+    let bytes = file.read_vec_at(length as usize, 0).map_err(Error::disk(path))?;
     Ok((file, bytes))
-}
-
-fn damaged(path: &Path, damage: &Damage) -> Error {
-    Error::Damaged {
-        file: path.to_owned(),
-        offset: u64::from(damage.offset),
-        detail: damage.detail.to_owned(),
-    }
 }
 
 fn replay(recovered: &mut Recovered, found: &LoadedSegment, salt: u32, scan: &Scan) -> Result<(), Error> {
     let memory = &mut recovered.memory;
     memory.add_segment(Segment::new(found.path.clone(), found.file.clone(), salt, scan.end));
     if let Some((index, term)) = found.header.purged {
-        memory.replay_purge(index, term);
+        memory.purge(index, term);
     }
     for (offset, frame) in &scan.frames {
         let Frame { index, term, .. } = *frame;
@@ -210,7 +189,7 @@ fn replay(recovered: &mut Recovered, found: &LoadedSegment, salt: u32, scan: &Sc
                 })?;
             }
             Tag::Truncate => memory.replay_truncation(index),
-            Tag::Purge => memory.replay_purge(index, term),
+            Tag::Purge => memory.purge(index, term),
             Tag::Durable => {}
         }
     }
@@ -226,17 +205,12 @@ fn repair_tail(found: &LoadedSegment, salt: u32, scan: &Scan, recovered: &mut Re
     let end = scan.end as usize;
     let durable = scan.frames.iter().map(|(_, frame)| frame.durable).max().unwrap_or(0);
     let unconfirmed = found.bytes.get(durable as usize..end).unwrap_or_default();
-    found
-        .file
-        .write_all_at(unconfirmed, u64::from(durable))
-        .map_err(Error::disk(&found.path))?;
+    let write = |bytes: &[u8], at| found.file.write_all_at(bytes, at).map_err(Error::disk(&found.path));
+    write(unconfirmed, u64::from(durable))?;
     if let Some(detail) = scan.torn {
         let last = found.bytes.iter().rposition(|byte| *byte != 0).map_or(end, |at| at + 1);
         let cut = last.saturating_sub(end);
-        found
-            .file
-            .write_all_at(&vec![0; cut], end as u64)
-            .map_err(Error::disk(&found.path))?;
+        write(&vec![0; cut], end as u64)?;
         recovered.warnings.push(format!(
             "{}: the tail of the log was torn at byte {end} ({detail}); discarded the following {cut} bytes, \
                  which were never acknowledged",

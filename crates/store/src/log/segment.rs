@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use machine::{ClusterId, Index, NodeId, Term};
 
-use super::Identity;
 use super::record::{ALIGNMENT, Decoded, Frame, frame_bytes, u32_at, u64_at};
+use super::{Error, Identity};
 use crate::format::{self, LOG_SEGMENT};
 
 /// The size of a segment's header.
@@ -110,11 +110,7 @@ pub(super) fn path(directory: &Path, sequence: u64) -> PathBuf {
 
 /// Returns the sequence number in a segment's path, or `None` if the path is not a segment's.
 pub(super) fn sequence_of(path: &Path) -> Option<u64> {
-    let digits = path.file_name()?.to_str()?.strip_suffix(".log")?;
-    if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits.parse().ok()
+    format::file_number(path, ".log")
 }
 
 /// The frames of a segment.
@@ -133,6 +129,16 @@ pub(super) struct Scan {
 pub(super) struct Damage {
     pub offset: u32,
     pub detail: &'static str,
+}
+
+impl Damage {
+    pub(super) fn in_file(self, file: &Path) -> Error {
+        Error::Damaged {
+            file: file.to_owned(),
+            offset: u64::from(self.offset),
+            detail: self.detail.to_owned(),
+        }
+    }
 }
 
 /// Scans a segment that is not the last one. The bytes up to `end` must all be valid frames.

@@ -54,9 +54,7 @@ impl Slots {
             disk.write_whole(path, &bytes).map_err(Error::disk(path))?;
         }
         let file = disk.open(path).map_err(|error| format.io_error(path, &error))?;
-        let mut bytes = vec![0; SLOT_BYTES * 2];
-        let read = file.read_at(&mut bytes, 0).map_err(Error::disk(path))?;
-        bytes.truncate(read);
+        let bytes = file.read_vec_at(SLOT_BYTES * 2, 0).map_err(Error::disk(path))?;
         let mut newest = None;
         let mut problem = None;
         for bytes in bytes.chunks(SLOT_BYTES) {
@@ -85,7 +83,7 @@ impl Slots {
         Ok(Opened {
             slots,
             value,
-            torn: problem.is_some() || read < SLOT_BYTES * 2,
+            torn: problem.is_some() || bytes.len() < SLOT_BYTES * 2,
         })
     }
 

@@ -121,19 +121,13 @@ impl Writer {
             }
         });
         for operation in round {
-            match (operation, &result) {
-                (Operation::Reject(error, flushed), _) => flushed(Err(error)),
-                (
-                    Operation::Append(_, flushed) | Operation::Truncate(_, flushed) | Operation::Purge(_, _, flushed),
-                    Ok(()),
-                ) => {
-                    flushed(Ok(()));
+            match operation {
+                Operation::Reject(error, flushed) => flushed(Err(error)),
+                Operation::Append(_, flushed) | Operation::Truncate(_, flushed) | Operation::Purge(_, _, flushed) => {
+                    let duplicate = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+                    flushed(result.as_ref().copied().map_err(duplicate));
                 }
-                (
-                    Operation::Append(_, flushed) | Operation::Truncate(_, flushed) | Operation::Purge(_, _, flushed),
-                    Err(error),
-                ) => flushed(Err(io::Error::new(error.kind(), error.to_string()))),
-                (Operation::Shutdown(_), _) => {}
+                Operation::Shutdown(_) => {}
             }
         }
         if result.is_ok()
@@ -220,12 +214,8 @@ impl Writer {
             self.files.evict(full.file);
         }
         self.files.prepare(prepared.sequence + 1);
-        Ok(Some(Segment::new(
-            prepared.path,
-            prepared.file,
-            salt,
-            HEADER_BYTES as u32,
-        )))
+        let segment = Segment::new(prepared.path, prepared.file, salt, HEADER_BYTES as u32);
+        Ok(Some(segment))
     }
 
     /// Writes a `Durable` frame without syncing it. Once that frame is on disk, corruption of the previous round cannot

@@ -9,34 +9,26 @@ pub(super) const HEAD_BYTES: usize = 4 + 4 + 1;
 /// The type of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The snapshot's header. Encoded as 1.
-    Header,
-    /// A batch of rows. Encoded as 2.
-    Rows,
-    /// The count and checksums of all rows. Encoded as 3.
-    End,
+    /// The snapshot's header.
+    Header = 1,
+    /// A batch of rows.
+    Rows = 2,
+    /// The count and checksums of all rows.
+    End = 3,
 }
 
 impl Kind {
-    fn number(self) -> u8 {
-        match self {
-            Kind::Header => 1,
-            Kind::Rows => 2,
-            Kind::End => 3,
-        }
-    }
-
     fn of(number: u8) -> Option<Kind> {
         [Kind::Header, Kind::Rows, Kind::End]
             .into_iter()
-            .find(|kind| kind.number() == number)
+            .find(|kind| *kind as u8 == number)
     }
 }
 
 /// Appends a block.
 pub(super) fn put(kind: Kind, body: &[u8], out: &mut Vec<u8>) {
     let length = (1 + body.len()) as u32;
-    let kind = [kind.number()];
+    let kind = [kind as u8];
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&kind), body);
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&checksum.to_le_bytes());

@@ -7,6 +7,7 @@ use machine::Index;
 
 use super::{Error, Header, Reader};
 use crate::durable;
+use crate::format::file_number;
 
 /// The name of the snapshot file in a bundle.
 pub const SNAPSHOT_FILE: &str = "snapshot";
@@ -60,7 +61,8 @@ impl Snapshots {
     /// Returns [`Error::Disk`] on an I/O error.
     pub fn list(&self) -> Result<Vec<Index>, Error> {
         let entries = self.disk.list(&self.directory).map_err(Error::disk(&self.directory))?;
-        Ok(entries.iter().filter_map(|entry| index_of(&entry.path)).collect())
+        let numbers = entries.iter().filter_map(|entry| file_number(&entry.path, ".snapshot"));
+        Ok(numbers.map(Index).collect())
     }
 
     /// Durably renames a completely written snapshot to its final path.
@@ -124,13 +126,4 @@ impl Snapshots {
             .rows(|_, _, _| Ok::<(), Error>(()))
             .map(drop)
     }
-}
-
-/// Returns the index in a snapshot's path, or `None` if the path is not a snapshot's.
-fn index_of(path: &Path) -> Option<Index> {
-    let digits = path.file_name()?.to_str()?.strip_suffix(".snapshot")?;
-    if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits.parse().ok().map(Index)
 }

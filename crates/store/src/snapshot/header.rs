@@ -24,22 +24,13 @@ pub struct Header {
 
 impl Codec for Header {
     fn encode(&self, out: &mut Vec<u8>) {
-        let Header {
-            cluster,
-            index,
-            term,
-            digest,
-            members,
-            streams,
-            group,
-        } = self;
-        cluster.encode(out);
-        index.encode(out);
-        term.encode(out);
-        digest.encode(out);
-        members.encode(out);
-        streams.encode(out);
-        group.encode_trailing(out);
+        self.cluster.encode(out);
+        self.index.encode(out);
+        self.term.encode(out);
+        self.digest.encode(out);
+        self.members.encode(out);
+        self.streams.encode(out);
+        self.group.encode_trailing(out);
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         Ok(Header {

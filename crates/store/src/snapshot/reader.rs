@@ -92,11 +92,8 @@ impl Reader {
             return Err(Error::damaged(&self.path, begin, detail));
         }
         if self.file.len().map_err(Error::disk(&self.path))? != self.at {
-            return Err(Error::damaged(
-                &self.path,
-                self.at,
-                "it has trailing bytes after its last block",
-            ));
+            let detail = "it has trailing bytes after its last block";
+            return Err(Error::damaged(&self.path, self.at, detail));
         }
         Ok(())
     }
@@ -126,11 +123,8 @@ fn next(file: &dyn File, path: &Path, at: &mut u64) -> Result<(Kind, Bytes), Err
     if begin + (HEAD_BYTES + bytes) as u64 > length {
         return Err(damaged("it ends within a block".to_owned()));
     }
-    let mut body = vec![0; bytes];
-    let read = file
-        .read_at(&mut body, begin + HEAD_BYTES as u64)
-        .map_err(Error::disk(path))?;
-    body.truncate(read);
+    let body = file.read_vec_at(bytes, begin + HEAD_BYTES as u64);
+    let body = body.map_err(Error::disk(path))?;
     let kind = block::check(&head, &body).map_err(|error| damaged(error.to_string()))?;
     *at = begin + (HEAD_BYTES + bytes) as u64;
     Ok((kind, body.into()))

@@ -24,6 +24,7 @@ type Generation = HashMap<Bytes, Option<Row>, FixedState>;
 
 /// A shard with two generations. Used entries move to the young generation. When that is full, it replaces the old
 /// generation, whose entries are evicted.
+#[derive(Default)]
 struct Shard {
     young: Generation,
     old: Generation,
@@ -38,12 +39,8 @@ impl Cache {
     pub(super) fn new(bytes_max: usize) -> Cache {
         let shard = || {
             Mutex::new(Shard {
-                young: Generation::default(),
-                old: Generation::default(),
-                young_bytes: 0,
                 young_bytes_max: bytes_max / SHARDS / 2,
-                hits: 0,
-                misses: 0,
+                ..Shard::default()
             })
         };
         Cache {

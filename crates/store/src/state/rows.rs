@@ -47,12 +47,7 @@ impl Rows {
     /// Returns the latest write to a key, or `None` if it is not in memory. `Some(None)` means that the row was
     /// deleted.
     pub(super) fn get(&self, key: &HashedKey) -> Option<Option<&Hashed>> {
-        let Rows {
-            new,
-            frozen: taken,
-            oldest,
-            ..
-        } = self;
+        let (new, taken, oldest) = (&self.new, &self.frozen, &self.oldest);
         let is_it = |location: &RowLocation| location.matches_key(key, new, taken, *oldest);
         let location = self.index[shard_of(key.hash())].find(key.hash(), is_it)?;
         Some(layer(new, taken, location.layer.wrapping_sub(*oldest))?.row(location.at))

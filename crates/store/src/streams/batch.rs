@@ -61,19 +61,13 @@ pub fn encode<'e>(time: TimeMs, mut events: impl Iterator<Item = EventView<'e>>,
 
 fn encode_record(event: &EventView<'_>, time: TimeMs, offset_delta: i64, out: &mut Vec<u8>) {
     let time_delta = event.time.0.wrapping_sub(time.0) as i64;
+    let (key, value) = (event.key, Some(event.value));
     if event.version == EVENT_VERSION_FIRST {
-        put_record(
-            time_delta,
-            offset_delta,
-            event.key,
-            Some(event.value),
-            iter::empty(),
-            out,
-        );
+        put_record(time_delta, offset_delta, key, value, iter::empty(), out);
     } else {
         let version = event.version.to_string();
         let headers = iter::once((VERSION_HEADER, Some(version.as_bytes())));
-        put_record(time_delta, offset_delta, event.key, Some(event.value), headers, out);
+        put_record(time_delta, offset_delta, key, value, headers, out);
     }
 }
 

@@ -171,15 +171,11 @@ pub fn place(
     disk.create_dir_all(directory).map_err(Error::disk(directory))?;
     durable::sync_parent(disk, directory).map_err(Error::disk(directory))?;
     for entry in disk.list(directory).map_err(Error::disk(directory))? {
-        let name = entry
-            .path
-            .file_name()
-            .and_then(|name| name.to_str())
-            .unwrap_or_default();
-        match entry.is_dir {
-            true if wanted.contains_key(name) => {}
-            true => disk.remove_dir_all(&entry.path).map_err(Error::disk(&entry.path))?,
-            false => disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?,
+        let name = entry.path.file_name().and_then(|name| name.to_str());
+        if !entry.is_dir {
+            disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
+        } else if !wanted.contains_key(name.unwrap_or_default()) {
+            disk.remove_dir_all(&entry.path).map_err(Error::disk(&entry.path))?;
         }
     }
     for (stream, extent) in wanted {
@@ -216,11 +212,8 @@ fn place_one(disk: &dyn Disk, stream_dir: &Path, segment: &SegmentExtent, from: 
     let to = path(stream_dir, segment.base);
     if !holds(disk, &to, segment)? {
         if !holds(disk, from, segment)? {
-            return Err(Error::damaged(
-                from,
-                0,
-                "a segment that the snapshot requires is missing",
-            ));
+            let detail = "a segment that the snapshot requires is missing";
+            return Err(Error::damaged(from, 0, detail));
         }
         disk.rename(from, &to).map_err(Error::disk(&to))?;
     }

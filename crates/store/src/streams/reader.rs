@@ -169,13 +169,11 @@ impl StreamReader {
     /// # Errors
     /// See [`StreamReader::read_batches`].
     pub fn read_whole(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Bytes, Error> {
-        match self.find(stream, from)?.and_then(|found| found.location) {
-            Some(location) => Ok(self
-                .fetch(stream, &location, from..Offset(u64::MAX), bytes_max)?
-                .1
-                .batches),
-            None => Ok(Bytes::new()),
-        }
+        let Some(location) = self.find(stream, from)?.and_then(|found| found.location) else {
+            return Ok(Bytes::new());
+        };
+        let (_, fetched) = self.fetch(stream, &location, from..Offset(u64::MAX), bytes_max)?;
+        Ok(fetched.batches)
     }
 
     /// Returns the offset range of a stream, or `None` if the stream does not exist.
@@ -242,14 +240,14 @@ impl StreamReader {
             let mut changed = std::pin::pin!(changed.notified());
             // Register for notification before checking the offset, so that no change is missed.
             changed.as_mut().enable();
-            let known = shared_stream.is_some();
+
             let passed = shared_stream
                 .as_ref()
                 .is_some_and(|shared_stream| shared_stream.extent.read().end > beyond);
             if passed || self.shared.closed.load(Ordering::Acquire) {
                 return;
             }
-            if known || !self.shared.streams.read().contains_key(stream) {
+            if shared_stream.is_some() || !self.shared.streams.read().contains_key(stream) {
                 changed.await;
             }
         }
@@ -313,12 +311,10 @@ impl StreamReader {
     ) -> Result<(u64, Fetched), Error> {
         let file: Arc<dyn File> = match &location.file {
             Some(file) => file.clone(),
-            None => Arc::from(
-                self.shared
-                    .disk
-                    .open(&location.path)
-                    .map_err(Error::disk(&location.path))?,
-            ),
+            None => {
+                let opened = self.shared.disk.open(&location.path);
+                opened.map_err(Error::disk(&location.path))?.into()
+            }
         };
         let (mut at, mut base) = (location.position, location.base);
         // The target batch starts within one index interval, or directly after one large batch.

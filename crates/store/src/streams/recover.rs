@@ -37,12 +37,8 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
     // An empty stream has no segments.
     let mut reached = if start == end { end } else { Offset(0) };
     if disk.exists(directory).map_err(Error::disk(directory))? {
-        let bases = remove_trimmed_segments(
-            disk,
-            directory,
-            start..end,
-            remove_segments_after(disk, directory, end)?,
-        )?;
+        let bases = remove_segments_after(disk, directory, end)?;
+        let bases = remove_trimmed_segments(disk, directory, start..end, bases)?;
         // The first segment may begin before `start`, but not after it.
         reached = bases.first().map_or(reached, |base| start.min(*base));
         for (at, base) in bases.iter().enumerate() {
@@ -126,11 +122,8 @@ fn check_no_trailing_data(disk: &dyn Disk, segment: &Segment) -> Result<(), Erro
     if file.len().map_err(Error::disk(&segment.path))? == segment.bytes {
         return Ok(());
     }
-    Err(Error::damaged(
-        &segment.path,
-        segment.bytes,
-        "the file has unexpected data after its last batch",
-    ))
+    let detail = "the file has unexpected data after its last batch";
+    Err(Error::damaged(&segment.path, segment.bytes, detail))
 }
 
 /// Truncates the file after its last valid batch.

@@ -12,7 +12,7 @@ use machine::{Offset, TimeMs};
 
 use super::batch::{self, Header};
 use super::{Error, SegmentSpan, StreamOptions};
-use crate::format::STREAM_SEGMENT;
+use crate::format::{STREAM_SEGMENT, file_number};
 use crate::limits::{STREAM_INDEX_BYTES, STREAM_READ_BYTES};
 
 /// Size of the segment header.
@@ -50,11 +50,8 @@ pub(super) struct Index(Vec<(Offset, u64, TimeMs)>);
 impl Index {
     /// Adds a batch to the index if it is at least `STREAM_INDEX_BYTES` after the previous entry.
     pub(super) fn record(&mut self, base: Offset, position: u64, latest: TimeMs) {
-        if self
-            .0
-            .last()
-            .is_none_or(|(_, last, _)| position >= last + STREAM_INDEX_BYTES)
-        {
+        let previous = self.0.last();
+        if previous.is_none_or(|(_, last, _)| position >= last + STREAM_INDEX_BYTES) {
             self.0.push((base, position, latest));
         }
     }
@@ -92,11 +89,7 @@ pub(super) fn path(directory: &Path, base: Offset) -> PathBuf {
 
 /// Parses the base offset from a segment's file name. Returns `None` for other files.
 pub(super) fn base_of(path: &Path) -> Option<Offset> {
-    let digits = path.file_name()?.to_str()?.strip_suffix(".segment")?;
-    if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    digits.parse().ok().map(Offset)
+    file_number(path, ".segment").map(Offset)
 }
 
 /// Returns whether a batch of `batch_bytes` fits in a segment at `position`. Any batch fits in an empty segment.
@@ -109,7 +102,13 @@ pub(super) fn fits(options: &StreamOptions, position: u64, batch_bytes: usize) -
 pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> Result<(Segment, Offset), Error> {
     let file = disk.open(path).map_err(Error::disk(path))?;
     let length = file.len().map_err(Error::disk(path))?;
-    let mut window = Window::new(&*file, path, length);
+    let mut window = Window {
+        file: &*file,
+        path,
+        length,
+        start: 0,
+        buffer: Vec::new(),
+    };
     let head = window.at(0, HEADER_BYTES)?;
     if head.is_empty() && length == 0 {
         return Err(STREAM_SEGMENT.unreadable(path, "it is empty").into());
@@ -162,17 +161,7 @@ struct Window<'a> {
     buffer: Vec<u8>,
 }
 
-impl<'a> Window<'a> {
-    fn new(file: &'a dyn File, path: &'a Path, length: u64) -> Self {
-        Window {
-            file,
-            path,
-            length,
-            start: 0,
-            buffer: Vec::new(),
-        }
-    }
-
+impl Window<'_> {
     /// Returns `count` bytes starting at `position`, or fewer at the end of the file.
     fn at(&mut self, position: u64, count: usize) -> Result<&[u8], Error> {
         let buffered_end = self.start + self.buffer.len() as u64;

@@ -11,9 +11,8 @@ use std::time::Duration;
 use environment::channel::mpsc;
 use environment::{Environment, Listener};
 use host::RehearsalHost;
-use machine::{Index, Machine, NodeId, ReadError, RegisterNode, RowSums, Term};
+use machine::{NodeId, ReadError};
 use parking_lot::{Mutex, RwLock};
-use store::format::identity::StoredIdentity;
 use store::log::Log;
 use store::streams::StreamReader;
 
@@ -39,12 +38,11 @@ use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
 use crate::state::shared_state::SharedState;
 use crate::storage::applier_message::ApplierMessage;
-use crate::storage::checkpoint::{self, MembersRow};
+use crate::storage::checkpoint;
 use crate::storage::copies::Copies;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::maintenance::Maintenance;
 use crate::storage::repair::OpenBackend;
-use crate::storage::replay_retention::ReplayRetention;
 use crate::storage::snapshots::StorageProblem;
 use crate::tasks::{self, TaskConfig};
 
@@ -59,7 +57,6 @@ struct Applying {
     streams: StreamReader,
     queue: Queue,
     clocks: Clocks,
-    metrics: Arc<Metrics>,
 }
 
 /// Starts a node with the given state backend and peer listener.
@@ -71,45 +68,35 @@ pub async fn start(
 ) -> Result<Node, StartError> {
     let (lock, opened) = open::open(&config, &environment, &*backend, &*peer_listener).await?;
     let (identity, lifecycle, stores) = (opened.identity, opened.lifecycle, opened.stores);
-    let log = stores.log.clone();
+
     let applied_state = Arc::new(AppliedState::default());
-    applied_state.publish(summary_of(&stores.shared.machine));
+    applied_state.publish(AppliedSummary::of(&stores.shared.machine));
     let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
     let peers = Peers::new(
         environment.clone(),
         identity.cluster,
         config.peer_address.clone(),
         applied_state.clone(),
-        metrics.clone(),
-    )
-    .with_level_max(config.level_max);
+        metrics,
+        config.level_max,
+    );
     let applying = start_applying(&config, &environment, stores, &peers, &applied_state, &lifecycle).await?;
     let leader = LeaderCalls::new(peers, applying.group.clone());
     let disk_space = DiskSpace::new(config.maintenance.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
-    let handle = start_handle(
-        &config,
-        &environment,
-        identity,
-        &applying,
-        &leader,
-        &applied_state,
-        &disk_space,
-    );
+    let handle = start_handle(&config, &applying, &leader, &applied_state, disk_space);
     environment.spawn("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
     if opened.founding {
         let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
         founded.map_err(StartError::store)?;
     }
     let observed = Arc::new(Observed {
-        metrics,
         handle: handle.clone(),
-        log: log.clone(),
         queue: applying.queue.clone(),
         shared: Arc::downgrade(&applying.shared),
     });
     let task_config = TaskConfig {
-        register: register_of(&config, identity.nonce),
+        register: config.registration(identity.nonce),
         attributes: configured_attributes(&config),
         join: config.join,
         options: config.maintenance,
@@ -119,11 +106,7 @@ pub async fn start(
     Ok(Node {
         observed,
         handle,
-        environment,
-        maintenance: applying.maintenance,
         applier_sender: applying.applier_sender,
-        log,
-        lifecycle,
         exit_reasons: Mutex::new(Some(opened.exit_reasons)),
         _lock: lock,
     })
@@ -159,18 +142,6 @@ fn configured_attributes(config: &Config) -> machine::MemberAttributes {
     }
 }
 
-/// Returns this node's registration.
-fn register_of(config: &Config, nonce: u64) -> RegisterNode {
-    RegisterNode {
-        nonce,
-        name: config.name.clone(),
-        peer_address: config.peer_address.clone(),
-        http_address: config.http_address.clone(),
-        level_max: config.level_max,
-        binary: env!("CARGO_PKG_VERSION").to_owned(),
-    }
-}
-
 /// Starts the Raft group, and the applier on a dedicated thread.
 async fn start_applying(
     config: &Config,
@@ -186,7 +157,9 @@ async fn start_applying(
         streams,
         retained,
     } = stores;
-    let ((members, sums), reader) = (load_node_rows(&shared)?, streams.reader());
+    let members = checkpoint::load_members(&shared.state).map_err(StartError::store)?;
+    let sums = checkpoint::load_sums(&shared.state).map_err(StartError::store)?;
+    let (applied, reader) = (shared.machine.applied(), streams.reader());
     let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.metrics().clone()));
     flushed.set(log.flushed().unwrap_or_default());
     let group = GroupParts {
@@ -194,12 +167,11 @@ async fn start_applying(
         log: log.clone(),
         flushed: flushed.clone(),
         queue: queue.clone(),
-        applied: term_of(&log, shared.machine.applied()),
+        applied: log.term_at(applied).map(|term| (applied, term)),
         members: members.as_ref().map(|row| row.0.clone()),
         retained: retained.clone(),
         log_keep_entries: config.maintenance.log_keep_entries,
         campaigns: lifecycle.votes_from().is_none(),
-        metrics: peers.metrics().clone(),
     };
     let group = Group::start(group).await.map_err(StartError::store)?;
     let (shared, applied_bytes) = (Arc::new(RwLock::new(shared)), Arc::<AtomicU64>::default());
@@ -217,7 +189,7 @@ async fn start_applying(
         level_max: config.level_max,
         level_recorded: shared.read().machine.catalog().cluster.level,
         members,
-        quarantine: quarantine_of(lifecycle, shared.read().machine.applied())?,
+        quarantine: Quarantine::read(lifecycle, applied).map_err(|error| StartError::Store(unusable(&error)))?,
         park_reason: None,
         metrics: peers.metrics().clone(),
         checkpoint_after: checkpoint_after(peers.node()),
@@ -226,7 +198,7 @@ async fn start_applying(
         applied_bytes: applied_bytes.clone(),
     };
     let (sender, receiver) = mpsc::unbounded_channel();
-    let maintenance = maintenance_of(environment, peers, retained, lifecycle, applied_state, &sender);
+    let maintenance = Maintenance::new(environment, peers, retained, lifecycle, applied_state, sender.clone());
     run_applier(environment, applier, sender.clone(), receiver, lifecycle);
     Ok(Applying {
         applier_sender: sender,
@@ -238,37 +210,7 @@ async fn start_applying(
         streams: reader,
         queue,
         clocks: Clocks::new(peers.node(), environment.clock.clone(), applied_state.clone()),
-        metrics: peers.metrics().clone(),
     })
-}
-
-/// Loads the membership and the checksum of the state machine's internal rows from the last checkpoint.
-fn load_node_rows(shared: &SharedState) -> Result<(Option<MembersRow>, RowSums), StartError> {
-    let members = checkpoint::load_members(&shared.state).map_err(store_error)?;
-    Ok((members, checkpoint::load_sums(&shared.state).map_err(store_error)?))
-}
-
-fn quarantine_of(lifecycle: &Lifecycle, applied: Index) -> Result<Quarantine, StartError> {
-    Quarantine::read(lifecycle, applied).map_err(|error| store_error(unusable(&error)))
-}
-
-fn maintenance_of(
-    environment: &Environment,
-    peers: &Peers,
-    retention: ReplayRetention,
-    lifecycle: &Lifecycle,
-    applied_state: &Arc<AppliedState>,
-    sender: &mpsc::UnboundedSender<ApplierMessage>,
-) -> Maintenance {
-    let owner = (peers.cluster(), peers.node());
-    Maintenance::new(
-        environment.clone(),
-        owner,
-        retention,
-        lifecycle.clone(),
-        applied_state.clone(),
-        sender.clone(),
-    )
 }
 
 /// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
@@ -280,10 +222,6 @@ fn checkpoint_after(node: NodeId) -> (usize, Duration) {
         CHECKPOINT_BYTES / 3 * usize::from(thirds),
         CHECKPOINT_APPLYING / 3 * u32::from(thirds),
     )
-}
-
-fn term_of(log: &Log, applied: Index) -> Option<(Index, Term)> {
-    log.term_at(applied).map(|term| (applied, term))
 }
 
 /// Runs the applier on a dedicated thread. If it fails, checks the state for corruption, so that the node does not
@@ -319,13 +257,12 @@ fn run_applier(
 /// Starts the driver and the readers, and returns the node's handle.
 fn start_handle(
     config: &Config,
-    environment: &Environment,
-    identity: StoredIdentity,
     applying: &Applying,
     leader: &LeaderCalls,
     applied_state: &Arc<AppliedState>,
-    disk_space: &DiskSpace,
+    disk_space: DiskSpace,
 ) -> Arc<Handle> {
+    let (environment, peers) = (leader.environment(), leader.peers());
     let readers = Readers::start(
         environment,
         &applying.shared,
@@ -343,28 +280,14 @@ fn start_handle(
             index.map_err(|error| ReadError::Unconfirmed(error.to_string()))
         }
     });
-    let (events, events_in) = mpsc::unbounded_channel();
-    let metrics = applying.metrics.clone();
-    let driver = Driver::new(
-        environment.clone(),
-        applying.group.clone(),
-        events_in,
-        events.clone(),
-        applying.clocks.clone(),
-        applied_state.clone(),
-        metrics.clone(),
-    );
-    environment.spawn("driver", driver.run());
-    let copies = Copies::new(
-        environment.clone(),
-        (identity.cluster, identity.node),
-        applying.maintenance.clone(),
-        applying.log.clone(),
-        applied_state.clone(),
-    );
+    let metrics = peers.metrics().clone();
+    let (group, clocks) = (applying.group.clone(), applying.clocks.clone());
+    let events = Driver::spawn(environment, group, clocks, applied_state.clone(), metrics.clone());
+    let (maintenance, log) = (applying.maintenance.clone(), applying.log.clone());
+    let copies = Copies::new(peers.clone(), maintenance, log, applied_state.clone());
     Arc::new(Handle {
-        node: identity.node,
-        cluster: identity.cluster,
+        node: peers.node(),
+        cluster: peers.cluster(),
         group: applying.group.clone(),
         events,
         admission: Admission::default(),
@@ -378,7 +301,7 @@ fn start_handle(
         maintenance: applying.maintenance.clone(),
         copies,
         leader: leader.clone(),
-        disk_space: disk_space.clone(),
+        disk_space,
         metrics,
         log: applying.log.clone(),
         followers: Followers::default(),
@@ -386,26 +309,6 @@ fn start_handle(
         registry: config.registry.clone(),
         draining: Default::default(),
     })
-}
-
-fn store_error(error: impl std::fmt::Display) -> StartError {
-    StartError::Store(error.to_string())
-}
-
-fn summary_of(machine: &Machine) -> AppliedSummary {
-    AppliedSummary {
-        applied: machine.applied(),
-        time: machine.time(),
-        digest: machine.digest(),
-        catalog: machine.catalog().clone(),
-        consumers: machine.consumers().clone(),
-        kafka: machine.kafka().clone(),
-        comparison: machine.comparison().clone(),
-        marked: machine.marked(),
-        timer_next: machine.timer_next(),
-        parked: None,
-        failed_at: None,
-    }
 }
 
 /// Returns a [`Progress`] that wakes its waiters whenever the role, the leader or the membership changes.

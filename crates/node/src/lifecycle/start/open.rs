@@ -4,11 +4,12 @@ use std::path::Path;
 
 use environment::channel::mpsc;
 use environment::{Disk, Environment, FileLock, Listener};
+use futures::future::{Either, select};
 use machine::{Machine, NodeId, StateError};
 use store::durable;
 use store::format::identity::StoredIdentity;
 use store::format::{Repair, copied};
-use store::log::{self, Identity, Log};
+use store::log::{self, Log};
 use store::state::{self, State};
 use store::streams::{self, Streams};
 use tracing::{info, warn};
@@ -65,6 +66,13 @@ fn other(error: impl std::fmt::Display) -> OpenError {
     OpenError::Other(StartError::Store(error.to_string()))
 }
 
+fn unreadable(error: StateError) -> OpenError {
+    match error {
+        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
+        StateError::Failed(_) => other(error),
+    }
+}
+
 /// Locks the data directory for this process, creating the directory if it does not exist.
 fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
     let store = |error: std::io::Error| StartError::Store(format!("{}: {error}", data.display()));
@@ -106,10 +114,7 @@ pub async fn open(
     let context = RepairContext {
         environment,
         lifecycle: &lifecycle,
-        identity: Identity {
-            cluster: identity.cluster,
-            node: identity.node,
-        },
+        identity: identity.into(),
         log: config.log,
         backend,
     };
@@ -158,8 +163,7 @@ pub async fn open(
 /// its vote and the entries that it acknowledged, so it must not vote again.
 fn require_log(context: &RepairContext<'_>) -> Result<(), StartError> {
     let directory = context.lifecycle.data().join("log");
-    let exists =
-        log::exists(&*context.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
+    let exists = log::exists(&*context.environment.disk, &directory).map_err(StartError::store)?;
     // A pending full rebuild from the other members may already have deleted the log.
     if exists || matches!(context.lifecycle.metadata().repair, Some(Repair::RebuildAll { .. })) {
         return Ok(());
@@ -287,11 +291,9 @@ async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Resul
     let dismissed = wait_for_removal(context, &hello);
     let repairing = run_pending_repair(context, &hello);
     futures::pin_mut!(repairing, dismissed);
-    match futures::future::select(repairing, dismissed).await {
-        futures::future::Either::Left((done, _)) => done.map_err(StartError::store),
-        futures::future::Either::Right((reason, _)) => {
-            Err(StartError::Removed(removal(&reason, context.lifecycle.data())))
-        }
+    match select(repairing, dismissed).await {
+        Either::Left((done, _)) => done.map_err(StartError::store),
+        Either::Right((reason, _)) => Err(StartError::Removed(removal(&reason, context.lifecycle.data()))),
     }
 }
 
@@ -357,10 +359,7 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
         state::Error::Store { .. } => other(error),
     })?;
     let state = State::open(backend, config.state);
-    let unreadable = |error: StateError| match error {
-        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
-        StateError::Failed(_) => other(error),
-    };
+
     let machine = Machine::load(&state).map_err(unreadable)?;
     let applied = machine.applied();
     if let Some((purged, _)) = log.purged().filter(|(purged, _)| *purged > applied) {
@@ -435,10 +434,7 @@ fn first_snapshot(
 ) -> Result<(), OpenError> {
     info!("creating a snapshot: the log was purged, and no snapshot covers the purged entries");
     let backend = shared.state.backend();
-    let members = checkpoint::load_members(&shared.state).map_err(|error| match error {
-        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
-        StateError::Failed(_) => other(error),
-    })?;
+    let members = checkpoint::load_members(&shared.state).map_err(unreadable)?;
     let index = shared.machine.applied();
     let plan = Plan {
         index,

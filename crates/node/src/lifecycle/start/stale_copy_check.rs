@@ -196,14 +196,8 @@ async fn report(
         if identity.level < Feature::Members.level() {
             return None;
         }
-        let response = call(
-            environment,
-            address,
-            identity,
-            Kind::LastStored,
-            identity.node.to_bytes(),
-        )
-        .await?;
+        let request = identity.node.to_bytes();
+        let response = call(environment, address, identity, Kind::LastStored, request).await?;
         Index::from_bytes(&response).ok()
     };
     let term = async {
@@ -223,9 +217,7 @@ async fn call(
     let exchange = async {
         let hello = Hello::new(identity.cluster, identity.node);
         let (mut stream, _) = peer::connect(environment, address, &hello).await.ok()?;
-        let body = body.into();
-        frames::write(&mut stream, &Frame { kind, id: 1, body }).await.ok()?;
-        let response = frames::read(&mut stream).await.ok()??;
+        let response = frames::exchange(&mut stream, Frame::new(kind, 1, body)).await.ok()??;
         (response.kind == Kind::Response).then_some(response.body)
     };
     timeout(environment, STALE_COPY_CHECK_TIMEOUT, exchange).await.ok()?

@@ -225,19 +225,13 @@ impl Copier {
     /// Proposes a batch that was read from the source. Returns false if the batch must be read again.
     async fn propose_batch(&self, body: Body) -> bool {
         match self.commands.propose(body).await {
-            Ok(Decision::Refused { reason, .. }) => {
-                info!(reason, "a batch from the source cluster was rejected");
-                self.watch.environment.sleep(EXECUTOR_INTERVAL).await;
-                false
-            }
-            Ok(_) => true,
-            Err(error) => {
-                // The batch may still have been committed. The position in the log determines where to resume.
-                warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
-                self.watch.environment.sleep(EXECUTOR_INTERVAL).await;
-                false
-            }
+            Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch from the source cluster was rejected"),
+            Ok(_) => return true,
+            // The batch may still have been committed. The position in the log determines where to resume.
+            Err(error) => warn!(%error, "cannot propose a batch from the source cluster; the leader will retry"),
         }
+        self.watch.environment.sleep(EXECUTOR_INTERVAL).await;
+        false
     }
 
     /// Returns a client for the source cluster, after verifying that it has the planned cluster id.
@@ -322,18 +316,10 @@ impl Job<'_> {
         let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
         let has_streams = !self.migration.plan.streams.is_empty();
         if let Some(fence) = self.fence {
-            let is_lagging =
-                |(_, progress): &(usize, &TableProgress)| progress.stuck.is_none() && progress.reached < Some(fence);
-            let tables = tables
-                .iter()
-                .enumerate()
-                .filter(is_lagging)
-                .map(|(position, _)| position);
-            let is_behind = self
-                .migration
-                .streams
-                .iter()
-                .any(|progress| progress.reached < Some(fence));
+            let is_lagging = |progress: &TableProgress| progress.stuck.is_none() && progress.reached < Some(fence);
+            let tables = (0..tables.len()).filter(|position| is_lagging(&tables[*position]));
+            let mut of_streams = self.migration.streams.iter();
+            let is_behind = of_streams.any(|progress| progress.reached < Some(fence));
             return tables.chain(is_behind.then_some(streams)).collect();
         }
         let streams = has_streams.then_some(streams);

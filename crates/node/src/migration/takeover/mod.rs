@@ -24,12 +24,16 @@ use crate::background::StateWatch;
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_LAG, TAKEOVER_PAUSE, TAKEOVER_SILENCE_MAX, TAKEOVER_WAIT_MAX};
 use crate::metrics::debug_log::{CHANGE, VariantName};
 
-/// The outcome of one attempt to advance a takeover.
-enum StepOutcome {
-    /// A step was taken, or the takeover is waiting normally.
-    Progress,
-    /// The source cluster or this cluster did not respond.
-    Stalled(String),
+/// The result of one step. `Ok` means that the takeover has made progress, or has been aborted.
+type StepOutcome = Result<(), Stalled>;
+
+/// The reason why a step failed. The step is retried.
+struct Stalled(String);
+
+impl<E: std::error::Error> From<E> for Stalled {
+    fn from(error: E) -> Stalled {
+        Stalled(error.to_string())
+    }
 }
 
 /// This leader's in-memory state for one takeover.
@@ -73,8 +77,8 @@ impl TakeoverDriver {
                     }),
                 };
                 match self.advance(&catalog, takeover, attempt).await {
-                    StepOutcome::Progress => attempt.stalled_since = None,
-                    StepOutcome::Stalled(reason) => self.wait_or_abort(takeover, attempt, reason).await,
+                    Ok(()) => attempt.stalled_since = None,
+                    Err(Stalled(reason)) => self.wait_or_abort(takeover, attempt, reason).await,
                 }
             }
             self.announce_addresses(&mut announced).await;
@@ -90,7 +94,8 @@ impl TakeoverDriver {
         }
         let since = *attempt.stalled_since.get_or_insert(now);
         if takeover.fence.is_none() && now - since >= TAKEOVER_SILENCE_MAX {
-            self.fail(attempt.id, reason, false).await;
+            // If the abort cannot be recorded, the next stalled step tries again.
+            self.fail(attempt.id, reason, false).await.ok();
         }
         self.watch.environment.sleep(TAKEOVER_PAUSE).await;
     }
@@ -100,10 +105,7 @@ impl TakeoverDriver {
         if let Some(fence) = takeover.fence.filter(|_| takeover.decided) {
             return self.open(id, fence).await;
         }
-        let source = match self.remote.connect(&takeover.plan.from).await {
-            Ok(source) => source,
-            Err(error) => return StepOutcome::Stalled(error.to_string()),
-        };
+        let source = self.remote.connect(&takeover.plan.from).await?;
         let Some(fence) = takeover.fence else {
             return self.fence_source(catalog, takeover, &source, attempt).await;
         };
@@ -113,7 +115,7 @@ impl TakeoverDriver {
                 Ok(_) => self.fail(id, reason.clone(), true).await,
                 // The source refuses to lift the fence only if it has already handed over.
                 Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => self.open(id, fence).await,
-                Err(error) => StepOutcome::Stalled(error.to_string()),
+                Err(error) => Err(error.into()),
             };
         }
         if !takeover.has_client_state {
@@ -129,7 +131,7 @@ impl TakeoverDriver {
             Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
                 self.fail(id, problem.detail.clone(), true).await
             }
-            Err(error) => StepOutcome::Stalled(error.to_string()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -164,7 +166,7 @@ impl TakeoverDriver {
             }
             debug!(target: CHANGE, change = %id, ?allowed, ?waited, "waiting for the replication lag to fall");
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
-            return StepOutcome::Progress;
+            return Ok(());
         }
         let handover = request(catalog, takeover, id, HandoverStepName::Fence);
         match source.hand_over(&handover).await {
@@ -183,18 +185,18 @@ impl TakeoverDriver {
             Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
                 self.fail(id, problem.detail.clone(), false).await
             }
-            _ => StepOutcome::Stalled(error.to_string()),
+            _ => Err(error.into()),
         }
     }
 
     /// Waits for the last rows and events while the source cluster remains fenced.
     async fn wait_for_rows(&self, attempt: &mut Attempt, source: &Admin) -> StepOutcome {
-        let (applied_state, seen) = (&self.watch.state, self.watch.state.changed.get());
-        let changed = applied_state.changed.until(|| applied_state.changed.get() != seen);
-        let _ = environment::timeout(&self.watch.environment, TAKEOVER_PAUSE, changed).await;
+        let changes = &self.watch.state.changed;
+        let seen = changes.get();
+        self.watch.until(TAKEOVER_PAUSE, || changes.get() != seen).await;
         let now = self.watch.now();
         if now - attempt.last_checked < TAKEOVER_CHECK_INTERVAL {
-            return StepOutcome::Progress;
+            return Ok(());
         }
         attempt.last_checked = now;
         debug!(target: CHANGE, change = %attempt.id, "waiting for the rows and events before the fence");
@@ -211,8 +213,8 @@ impl TakeoverDriver {
                  takeover again";
                 self.fail(attempt.id, reason.to_owned(), true).await
             }
-            Ok(_) => StepOutcome::Progress,
-            Err(error) => StepOutcome::Stalled(error.to_string()),
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -225,46 +227,30 @@ impl TakeoverDriver {
         takeover: &Takeover,
         source: &Admin,
     ) -> StepOutcome {
-        match coverage::missing(catalog, takeover, source).await {
-            Ok(None) => {}
-            Ok(Some(reason)) => return self.fail(id, reason, false).await,
-            Err(error) => return StepOutcome::Stalled(error.to_string()),
+        if let Some(reason) = coverage::missing(catalog, takeover, source).await? {
+            return self.fail(id, reason, false).await;
         }
         let mut after = takeover.last.clone();
         loop {
-            let page = match source.client_state_page(&after).await {
-                Ok(page) => ClientStatePage::from_bytes(&page).map_err(|error| error.to_string()),
-                Err(error) => return StepOutcome::Stalled(error.to_string()),
-            };
-            let ClientStatePage {
-                rows,
-                more,
-                time,
-                predecessors,
-            } = match page {
+            let page = match ClientStatePage::from_bytes(&source.client_state_page(&after).await?) {
                 Ok(page) => page,
-                Err(reason) => {
-                    return self
-                        .fail(
-                            id,
-                            format!("cannot decode the client state that the source sent: {reason}"),
-                            false,
-                        )
-                        .await;
+                Err(error) => {
+                    let reason = format!("cannot decode the client state that the source sent: {error}");
+                    return self.fail(id, reason, false).await;
                 }
             };
-            let next = rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
-            let all = !more || next == after;
+            let next = page.rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
+            let all = !page.more || next == after;
             let step = TakeoverStep::Carry {
-                time,
-                predecessors,
+                time: page.time,
+                predecessors: page.predecessors,
                 after,
-                rows,
+                rows: page.rows,
                 all,
             };
-            let outcome = self.record_step(id, step).await;
-            if all || !matches!(outcome, StepOutcome::Progress) {
-                return outcome;
+            self.record_step(id, step).await?;
+            if all {
+                return Ok(());
             }
             after = next;
         }
@@ -286,27 +272,24 @@ impl TakeoverDriver {
 
     async fn record_step(&self, change: ChangeId, step: TakeoverStep) -> StepOutcome {
         debug!(target: CHANGE, %change, step = %VariantName(&step), "recording a takeover step");
-        match self
-            .commands
-            .propose(Body::StepTakeover(StepTakeover { change, step }))
-            .await
-        {
+        let body = Body::StepTakeover(StepTakeover { change, step });
+        match self.commands.propose(body).await {
             // This rejection means that the copied data is invalid. Any other rejection means that an earlier leader
             // already took the step, and the log determines what follows.
             Ok(Decision::Refused {
                 code: "takeover_invalid",
                 reason,
             }) => Box::pin(self.fail(change, reason, false)).await,
-            Ok(_) => StepOutcome::Progress,
-            Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Stalled(format!("this cluster: {error}"))),
         }
     }
 
     async fn propose(&self, body: Body) -> StepOutcome {
         match self.commands.propose(body).await {
-            Ok(Decision::Refused { reason, .. }) => StepOutcome::Stalled(format!("this cluster: {reason}")),
-            Ok(_) => StepOutcome::Progress,
-            Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
+            Ok(Decision::Refused { reason, .. }) => Err(Stalled(format!("this cluster: {reason}"))),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Stalled(format!("this cluster: {error}"))),
         }
     }
 

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use machine::log::codec::Codec;
@@ -106,15 +105,13 @@ impl Admission {
             return Err(SubmitError::Overloaded(text));
         }
         let (replies, wait) = oneshot::channel();
-        Ok((
-            Submission {
-                requests: packed,
-                leader_term,
-                replies,
-                _permit: permit,
-            },
-            wait,
-        ))
+        let submission = Submission {
+            requests: packed,
+            leader_term,
+            replies,
+            _permit: permit,
+        };
+        Ok((submission, wait))
     }
 }
 
@@ -135,21 +132,20 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Creates a driver for `group`.
-    pub fn new(
-        environment: Environment,
+    /// Starts the driver task, and returns the sender for its events.
+    pub fn spawn(
+        environment: &Environment,
         group: Group,
-        events: mpsc::UnboundedReceiver<Event>,
-        events_back: mpsc::UnboundedSender<Event>,
         clocks: Clocks,
         applied_state: Arc<AppliedState>,
         metrics: Arc<Metrics>,
-    ) -> Driver {
-        Driver {
-            environment,
+    ) -> mpsc::UnboundedSender<Event> {
+        let (event_sender, events) = mpsc::unbounded_channel();
+        let driver = Driver {
+            environment: environment.clone(),
             group,
             events,
-            event_sender: events_back,
+            event_sender: event_sender.clone(),
             waiting: Vec::new(),
             in_flight: 0,
             proposals: 0,
@@ -157,11 +153,13 @@ impl Driver {
             clocks,
             applied_state,
             metrics,
-        }
+        };
+        environment.spawn("driver", driver.run());
+        event_sender
     }
 
     /// Runs the driver until the node stops.
-    pub async fn run(mut self) {
+    async fn run(mut self) {
         while let Some(event) = self.events.recv().await {
             self.handle_event(event).await;
             while self.waiting.len() < log_limits::ENTRY_COMMANDS_MAX
@@ -252,13 +250,9 @@ impl Driver {
         }
         let span = self.proposal_span();
         debug!(target: COMMAND, parent: &span, kind = %VariantName(body.bare()), "proposing a control entry");
-        let payload: Bytes = Entry {
-            time: self.clocks.log_time(),
-            body,
-        }
-        .to_bytes()
-        .into();
-        match self.group.propose(payload).await {
+        let time = self.clocks.log_time();
+        let payload = Entry { time, body }.to_bytes();
+        match self.group.propose(payload.into()).await {
             Ok(proposal) => {
                 let group = self.group.clone();
                 let deciding = async move {

@@ -50,7 +50,7 @@ impl Reader {
                 shape: change.shape,
             })
         };
-        let changes = page.events.into_iter().map(change).collect::<Result<_, _>>()?;
+        let changes = page.events.into_iter().map(change).collect::<Result<_, ReadError>>()?;
         Ok(ChangePage {
             changes,
             since,

@@ -24,6 +24,7 @@ use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
+use crate::storage::error::StorageError;
 
 /// Maximum time that a linearizable read waits for log time to reach a row's expiry time. If log time does not advance,
 /// for example because the disk is full, the read then treats the row as expired.
@@ -222,9 +223,10 @@ impl Readers {
     async fn dispatch<T>(&self, job: impl FnOnce(ReplySender<T>) -> Job) -> Result<T, ReadError> {
         let (reply, wait) = oneshot::channel();
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
-        let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
-        self.queues[turn].send(job(reply)).await.map_err(|_| stopping())?;
-        wait.await.unwrap_or_else(|_| Err(stopping()))
+
+        let sent = self.queues[turn].send(job(reply)).await;
+        sent.map_err(|_| StorageError::Stopping)?;
+        wait.await.map_err(|_| StorageError::Stopping)?
     }
 }
 
@@ -395,15 +397,13 @@ impl Reader {
     fn batches(&self, stream: &str, range: Range<Offset>, bytes_max: usize) -> Result<BatchPage, ReadError> {
         require_events(stream)?;
         let next = range.start;
-        match self.map_stream_result(stream, self.streams.read_batches(stream, range, bytes_max))? {
-            Some(page) => Ok(page),
-            None => Ok(BatchPage {
-                batches: Bytes::new(),
-                next,
-                start: Offset(0),
-                end: Offset(0),
-            }),
-        }
+        let page = self.map_stream_result(stream, self.streams.read_batches(stream, range, bytes_max))?;
+        Ok(page.unwrap_or(BatchPage {
+            batches: Bytes::new(),
+            next,
+            start: Offset(0),
+            end: Offset(0),
+        }))
     }
 
     fn fetch(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
@@ -487,8 +487,8 @@ impl ReadIndexBatcher {
     /// [`ReadError::Unconfirmed`].
     pub async fn index(&self) -> Result<Index, ReadError> {
         let (reply, wait) = oneshot::channel();
-        let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
-        self.requests.send(reply).map_err(|_| stopping())?;
-        wait.await.unwrap_or_else(|_| Err(stopping()))
+
+        self.requests.send(reply).map_err(|_| StorageError::Stopping)?;
+        wait.await.map_err(|_| StorageError::Stopping)?
     }
 }

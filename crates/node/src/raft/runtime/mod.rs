@@ -9,7 +9,6 @@ mod instant;
 mod watch;
 
 use std::convert::Infallible;
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -30,24 +29,14 @@ use watch::Watch;
 pub struct Runtime(Infallible);
 
 /// The error for a task that panicked, or whose node stopped before it finished.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the task ended before it completed")]
 pub struct TaskLost;
 
-impl fmt::Display for TaskLost {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the task ended before it completed")
-    }
-}
-
 /// The error for an expired timeout.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the operation timed out")]
 pub struct Elapsed;
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the operation timed out")
-    }
-}
 
 /// A handle that resolves to the output of a spawned task.
 pub struct TaskHandle<T>(oneshot::Receiver<T>);

@@ -44,30 +44,20 @@ impl Source {
     }
 
     async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
-        let environment = self.environment.clone();
-        let stream = &mut self.stream;
-        let exchange = async {
-            let frame = Frame {
-                kind,
-                id: 0,
-                body: body.into(),
-            };
-            frames::write(stream, &frame).await?;
-            frames::read(stream).await
-        };
-        let responded = timeout(&environment, limit, exchange).await;
+        let exchange = frames::exchange(&mut self.stream, Frame::new(kind, 0, body));
+        let responded = timeout(&self.environment, limit, exchange).await;
         let response = responded
             .map_err(|_| RepairError::Peer(format!("{} did not respond within {} s", self.address, limit.as_secs())))?
-            .map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))?;
+            .map_err(|error| self.failure(error))?;
         match response {
             Some(frame) if frame.kind == Kind::Response => Ok(frame.body),
-            Some(frame) => Err(RepairError::Peer(format!(
-                "{}: {}",
-                self.address,
-                String::from_utf8_lossy(&frame.body)
-            ))),
+            Some(frame) => Err(self.failure(String::from_utf8_lossy(&frame.body))),
             None => Err(RepairError::Peer(format!("{} closed the connection", self.address))),
         }
+    }
+
+    fn failure(&self, reason: impl std::fmt::Display) -> RepairError {
+        RepairError::Peer(format!("{}: {reason}", self.address))
     }
 
     /// Returns the end of the other node's log, if that node is the leader.
@@ -76,7 +66,7 @@ impl Source {
     /// Fails if the call fails, most often because the node is not the leader.
     pub async fn log_end(&mut self) -> Result<LogEnd, RepairError> {
         let response = self.call(Kind::LogEnd, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        LogEnd::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))
+        LogEnd::from_bytes(&response).map_err(|error| self.failure(error))
     }
 
     /// Returns the peer address of the leader that the other node knows.
@@ -85,7 +75,7 @@ impl Source {
     /// Fails if the call fails, most often because the node knows no leader.
     pub async fn leader_address(&mut self) -> Result<String, RepairError> {
         let response = self.call(Kind::LeaderAddress, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        String::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))
+        String::from_bytes(&response).map_err(|error| self.failure(error))
     }
 
     /// Downloads a snapshot at index `at_least` or later into the incoming directory of `data`, with the segments that
@@ -109,8 +99,7 @@ impl Source {
         let response = self
             .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_CREATE_TIMEOUT)
             .await?;
-        let header =
-            Header::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))?;
+        let header = Header::from_bytes(&response).map_err(|error| self.failure(error))?;
         if header.index < at_least {
             return Err(RepairError::Peer(format!(
                 "{} has reached only entry {}, but entry {at_least} is needed",

@@ -109,8 +109,7 @@ pub async fn install(
     let level = load_state(context, reader, generation)?;
     // Record the level first, so that an older binary does not mistake the new state for corruption.
     identity::raise(disk, data, level)?;
-    let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"));
-    let snapshots = snapshots?;
+    let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"))?;
     place_streams(context, &snapshots, bundle, &header)?;
     continue_log(context, header.index, header.term, handling).await?;
     context.lifecycle.update_metadata(|metadata| {
@@ -119,8 +118,7 @@ pub async fn install(
     })?;
     // Move the snapshot last, because a restart before this point needs the bundle to be intact.
     if bundle.snapshot != snapshots.path(header.index) {
-        let adopted = snapshots.adopt(&bundle.snapshot, header.index);
-        adopted?;
+        snapshots.adopt(&bundle.snapshot, header.index)?;
     }
     // The old files are no longer needed. If they cannot be deleted, they only waste disk space.
     disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
@@ -219,8 +217,6 @@ async fn continue_log(
 pub async fn wait_for(submit: impl FnOnce(log::Flushed)) -> Result<(), StorageError> {
     let (done, waiting) = oneshot::channel();
     submit(Box::new(move |result| drop(done.send(result))));
-    match waiting.await {
-        Ok(result) => result.map_err(StorageError::from),
-        Err(_) => Err(StorageError::LogStopped),
-    }
+    let result = waiting.await.map_err(|_| StorageError::LogStopped)?;
+    Ok(result?)
 }

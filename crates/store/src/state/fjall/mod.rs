@@ -93,9 +93,8 @@ impl FjallBackend {
                 database.persist(PersistMode::SyncAll)
             })?,
             None => {
-                return Err(STATE
-                    .unreadable(directory, "it contains rows but no format marker")
-                    .into());
+                let detail = "it contains rows but no format marker";
+                return Err(STATE.unreadable(directory, detail).into());
             }
         }
         Ok(FjallBackend {
@@ -223,10 +222,8 @@ fn to_row(directory: &Path, value: &[u8]) -> Result<Row, Error> {
 
 /// Returns the next key and value of `range`.
 fn next_item(directory: &Path, range: &mut fjall::Iter, reverse: bool) -> Result<Option<fjall::KvPair>, Error> {
-    catch_panics(directory, || {
-        let next = if reverse { range.next_back() } else { range.next() };
-        next.map(fjall::Guard::into_inner).transpose()
-    })
+    let next = || watch::next(range, reverse).map(fjall::Guard::into_inner).transpose();
+    catch_panics(directory, next)
 }
 
 fn scan_range(

@@ -60,7 +60,7 @@ impl<'a> Watch<'a> {
     }
 }
 
-fn next(range: &mut fjall::Iter, reverse: bool) -> Option<fjall::Guard> {
+pub(super) fn next(range: &mut fjall::Iter, reverse: bool) -> Option<fjall::Guard> {
     if reverse { range.next_back() } else { range.next() }
 }
 
