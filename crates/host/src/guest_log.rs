@@ -70,9 +70,7 @@ impl GuestLogger {
         time: TimeMs,
         diagnostics: &Diagnostics,
     ) {
-        let Manifest {
-            application, version, ..
-        } = manifest;
+        let (application, version) = (&manifest.application, manifest.version);
         // A jq program's failure is reported to the caller that ran the program.
         if (diagnostics.lines.is_empty() && diagnostics.trap.is_none()) || application == TRANSFORM {
             return;

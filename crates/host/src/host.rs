@@ -77,11 +77,8 @@ impl Host {
         let at = match codes.iter().position(|live| live.is(manifest, code)) {
             Some(at) => at,
             None => {
-                let runs = match self
-                    .registry
-                    .find(manifest, code)
-                    .ok_or_else(|| not_ready(manifest, code))?
-                {
+                let ready = self.registry.find(manifest, code);
+                let runs = match ready.ok_or_else(|| not_ready(manifest, code))? {
                     Ready::Native(application) => Runtime::Native(application),
                     Ready::Wasm(module) => Runtime::Wasm(Box::new(Instances::of(module))),
                 };
@@ -180,9 +177,7 @@ impl Instances {
 }
 
 fn not_ready(manifest: &Manifest, code: &Code) -> CallError {
-    let Manifest {
-        application, version, ..
-    } = manifest;
+    let (application, version) = (&manifest.application, manifest.version);
     CallError::NotReady(match code {
         Code::Wasm { module, .. } => format!(
             "version {version} of {application} (module {}) is not ready to run on this node: its module has not \

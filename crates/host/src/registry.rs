@@ -94,9 +94,8 @@ impl Registry {
 
     /// Removes a module that no retained version needs. Calls in progress are unaffected.
     pub fn forget(&self, code: &Code) {
-        match code {
-            Code::Wasm { module, meter } => drop(self.shared.modules.write().remove(&(*module, *meter))),
-            Code::Native => {}
+        if let Code::Wasm { module, meter } = code {
+            self.shared.modules.write().remove(&(*module, *meter));
         }
     }
 

@@ -40,8 +40,13 @@ pub fn same_document(one: &[u8], other: &[u8]) -> bool {
     one == other || parsed(one).is_some_and(|one| parsed(other) == Some(one))
 }
 
+/// The reason why a condition could not be evaluated.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct ConditionError(pub String);
+
 /// A function that evaluates a condition on an input, or returns the reason that it cannot.
-pub(super) type Judge<'j> = dyn FnMut(&str, &Value) -> Result<bool, String> + 'j;
+pub(super) type Judge<'j> = dyn FnMut(&str, &Value) -> Result<bool, ConditionError> + 'j;
 
 /// Compares the two results of a command.
 pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judge<'_>) -> Verdict {
@@ -63,12 +68,8 @@ pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judg
         } else {
             let mut location = Location::of(Aspect::Reply, trial.command, "");
             location.both = (outcome_value(&real.outcome), outcome_value(&new.outcome));
-            differences.add(
-                &mut location,
-                "",
-                &describe_outcome(&real.outcome),
-                &describe_outcome(&new.outcome),
-            );
+            let (old, new) = (describe_outcome(&real.outcome), describe_outcome(&new.outcome));
+            differences.add(&mut location, "", &old, &new);
         }
     } else {
         let location = Location::of(Aspect::Reply, trial.command, "");
@@ -159,12 +160,8 @@ impl<'s> Location<'s> {
 impl Differences<'_, '_> {
     /// Compares the events of each stream, in order.
     fn events(&mut self, real: &TrialResult, new: &TrialResult) {
-        let streams: BTreeSet<&String> = real
-            .events
-            .iter()
-            .chain(&new.events)
-            .map(|(stream, ..)| stream)
-            .collect();
+        let events = real.events.iter().chain(&new.events);
+        let streams: BTreeSet<&String> = events.map(|(stream, ..)| stream).collect();
         for stream in streams {
             let of = |end: &'_ TrialResult| -> Vec<(Option<Bytes>, Bytes)> {
                 let events = end.events.iter().filter(|(name, ..)| name == stream);
@@ -219,11 +216,9 @@ impl Differences<'_, '_> {
     fn schedules(&mut self, real: &TrialResult, new: &TrialResult) {
         for (key, old) in &real.schedule.timers {
             let new = new.schedule.timers.get(key).and_then(Option::as_ref);
-            self.documents(
-                Location::of(Aspect::Timers, self.trial.command, &lossy_string(key)),
-                old.as_ref(),
-                new,
-            );
+            let key = lossy_string(key);
+            let location = Location::of(Aspect::Timers, self.trial.command, &key);
+            self.documents(location, old.as_ref(), new);
         }
         for (row_id, old) in &real.schedule.expiries {
             // A deleted row has no expiry to compare. A row that one version does not write keeps its expiry under that version.
@@ -233,11 +228,9 @@ impl Differences<'_, '_> {
             }
             let new = new.schedule.expiries.get(row_id).copied().flatten();
             let [old, new] = [*old, new].map(|at| at.map(|at| Bytes::from(at.0.to_string())));
-            self.documents(
-                Location::of(Aspect::Expiry, &row_id.0, &lossy_string(&row_id.1)),
-                old.as_ref(),
-                new.as_ref(),
-            );
+            let key = lossy_string(&row_id.1);
+            let location = Location::of(Aspect::Expiry, &row_id.0, &key);
+            self.documents(location, old.as_ref(), new.as_ref());
         }
     }
 
@@ -309,10 +302,8 @@ impl Differences<'_, '_> {
             self.more += 1;
             return;
         }
-        let (code, reason) = (
-            failure.code().name(),
-            truncate_middle(&failure.to_string(), CAUSE_BYTES),
-        );
+        let code = failure.code().name();
+        let reason = truncate_middle(&failure.to_string(), CAUSE_BYTES);
         let what = format!("{}:{code}: {instead} → {reason}", Sample::FAILURE);
         self.reported.insert(self.failures, what);
         self.failures += 1;
@@ -326,11 +317,8 @@ impl Differences<'_, '_> {
     /// condition that holds. Each condition is evaluated once, on the value at its own pointer, regardless of how many
     /// nested values differ.
     fn is_expected(&mut self, location: &mut Location<'_>, pointer: &str) -> bool {
-        if self
-            .expected
-            .iter()
-            .any(|expected| location.is_covered_by(expected, pointer))
-        {
+        let covers = |expected: &Expected| location.is_covered_by(expected, pointer);
+        if self.expected.iter().any(covers) {
             return true;
         }
         for (position, declared) in self.trial.declared.iter().enumerate() {
@@ -422,10 +410,7 @@ fn clipped(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
     }
-    let mut end = bytes_max - '…'.len_utf8();
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = text.floor_char_boundary(bytes_max - '…'.len_utf8());
     format!("{}…", &text[..end])
 }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tracing::warn;
 
 pub use self::compare::same_document;
-use self::compare::{Verdict, compare};
+use self::compare::{ConditionError, Verdict, compare};
 use crate::{Host, Registry};
 
 /// Runs rehearsals on one node, and counts the results that differ.
@@ -133,17 +133,14 @@ impl Rehearser for RehearsalHost {
         match verdict {
             Verdict::Equal => {}
             Verdict::AsExpected => findings.expected += 1,
-            Verdict::Different {
-                description: what,
-                fails,
-            } => {
+            Verdict::Different { description, fails } => {
                 findings.differed += 1;
                 findings.trapped += u64::from(fails);
                 findings.samples.push(Sample {
                     index: trial.index,
                     position: trial.position as u64,
                     command: trial.command.to_owned(),
-                    description: what,
+                    description,
                 });
                 findings.samples = Sample::most_informative(std::mem::take(&mut findings.samples));
             }
@@ -205,11 +202,12 @@ fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) 
     let mut judge = |condition: &str, input: &Value| {
         let spent = conditions.total_fuel_spent().saturating_sub(spent_before);
         if spent >= CONDITIONS_FUEL {
-            return Err("all the conditions of one command have used up their fuel".to_owned());
+            let reason = "all the conditions of one command have used up their fuel";
+            return Err(ConditionError(reason.to_owned()));
         }
         evaluate_condition(trial.transform, conditions, condition, input).map_err(|error| match error {
-            TransformError::Failed(reason) => reason.to_string(),
-            TransformError::Stop(stop) => stopped.insert(stop).reason().to_owned(),
+            TransformError::Failed(reason) => ConditionError(reason.to_string()),
+            TransformError::Stop(stop) => ConditionError(stopped.insert(stop).reason().to_owned()),
         })
     };
     let verdict = compare(trial, expected, &mut judge);

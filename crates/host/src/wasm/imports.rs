@@ -5,7 +5,7 @@
 //! meter's globals, and is read after the guest has stopped.
 
 use machine::apply::failure::{HostArgument, InvalidHostCall};
-use machine::{Context, Misuse};
+use machine::{Context, Misuse, Pair};
 use wasmtime::{Caller, Linker, Val};
 
 use super::costs::{Charge, NAMESPACE};
@@ -34,7 +34,15 @@ fn bind_reads(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         "get",
         |host: Host, table: u32, table_len: u32, key: u32, key_len: u32, out: u32, out_cap: u32| {
             serve(host, |memory, context| {
-                get(memory, context, (table, table_len), (key, key_len), (out, out_cap))
+                let table = name(memory, table, table_len, HostArgument::Table)?;
+                let key = slice(memory, key, key_len, HostArgument::Key)?;
+                let Some(document) = context.get(table, key)? else {
+                    return Ok((-1, Charge::NONE));
+                };
+                if document.len() <= out_cap as usize {
+                    slice_mut(memory, out, document.len(), HostArgument::DocumentBuffer)?.copy_from_slice(&document);
+                }
+                Ok((document.len() as i64, Charge::read(document.len())))
             })
         },
     )?;
@@ -52,14 +60,15 @@ fn bind_reads(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
          reverse: u32,
          out: u32,
          out_cap: u32| {
-            let range = Range {
-                start: (start, start_len),
-                end: (end, end_len),
-                limit,
-                reverse: reverse != 0,
-            };
             serve(host, |memory, context| {
-                scan(memory, context, (table, table_len), &range, (out, out_cap))
+                let table = name(memory, table, table_len, HostArgument::Table)?;
+                let start = slice(memory, start, start_len, HostArgument::ScanStart)?;
+                let end = optional(memory, end, end_len, HostArgument::ScanEnd)?;
+                let end_charge = Charge::read(end.map_or(0, <[u8]>::len));
+                let pairs = context.scan(table, start, end, limit as usize, reverse != 0)?;
+                let bytes_read = pairs.iter().map(|(key, document)| key.len() + document.len()).sum();
+                let charge = end_charge.and(Charge::scanned(pairs.len(), bytes_read));
+                Ok((write_rows(memory, &pairs, out, out_cap as usize)?, charge))
             })
         },
     )?;
@@ -147,57 +156,16 @@ fn serve<R>(
     }
 }
 
-fn get(
-    memory: &mut [u8],
-    context: &mut dyn Context,
-    table: (u32, u32),
-    key: (u32, u32),
-    out: (u32, u32),
-) -> Result<(i64, Charge), Misuse> {
-    let table = name(memory, table.0, table.1, HostArgument::Table)?;
-    let key = slice(memory, key.0, key.1, HostArgument::Key)?;
-    let Some(document) = context.get(table, key)? else {
-        return Ok((-1, Charge::NONE));
-    };
-    if document.len() <= out.1 as usize {
-        slice_mut(memory, out.0, document.len(), HostArgument::DocumentBuffer)?.copy_from_slice(&document);
-    }
-    Ok((document.len() as i64, Charge::read(document.len())))
-}
-
-/// The range of a scan, as passed by the guest.
-struct Range {
-    start: (u32, u32),
-    end: (u32, u32),
-    limit: u32,
-    reverse: bool,
-}
-
-fn scan(
-    memory: &mut [u8],
-    context: &mut dyn Context,
-    table: (u32, u32),
-    range: &Range,
-    out: (u32, u32),
-) -> Result<(i64, Charge), Misuse> {
-    let table = name(memory, table.0, table.1, HostArgument::Table)?;
-    let start = slice(memory, range.start.0, range.start.1, HostArgument::ScanStart)?;
-    let end = optional(memory, range.end.0, range.end.1, HostArgument::ScanEnd)?;
-    let end_charge = Charge::read(end.map_or(0, <[u8]>::len));
-    let pairs = context.scan(table, start, end, range.limit as usize, range.reverse)?;
-    let bytes_read = pairs.iter().map(|(key, document)| key.len() + document.len()).sum();
-    let charge = end_charge.and(Charge::scanned(pairs.len(), bytes_read));
-
-    let capacity = out.1 as usize;
+fn write_rows(memory: &mut [u8], pairs: &[Pair], out: u32, capacity: usize) -> Result<i64, Misuse> {
     let mut written = 0;
-    for (key, document) in &pairs {
+    for (key, document) in pairs {
         let needed = key.len() + document.len() + 8;
         if needed > capacity - written {
             break;
         }
         // `written` is less than `capacity`, so it fits in a u32. If the sum saturates, it is outside any guest memory and
         // is rejected.
-        let at = out.0.saturating_add(written as u32);
+        let at = out.saturating_add(written as u32);
         let target = slice_mut(memory, at, needed, HostArgument::RowsBuffer)?;
         let (length, rest) = target.split_at_mut(4);
         length.copy_from_slice(&(key.len() as u32).to_le_bytes());
@@ -208,11 +176,10 @@ fn scan(
         bytes.copy_from_slice(document);
         written += needed;
     }
-    let result = match pairs.first() {
+    Ok(match pairs.first() {
         Some((key, document)) if written == 0 => -((key.len() + document.len() + 8) as i64),
         Some(_) | None => written as i64,
-    };
-    Ok((result, charge))
+    })
 }
 
 fn optional(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<Option<&[u8]>, Misuse> {

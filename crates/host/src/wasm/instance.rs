@@ -159,14 +159,9 @@ impl Instance {
 
     /// Runs a call, and returns its reply or refusal with the remaining fuel.
     fn outcome(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, i64), CallAbort> {
-        let Instance {
-            sandbox,
-            functions,
-            head,
-            ..
-        } = self;
+        let (sandbox, functions) = (&mut self.sandbox, &self.functions);
         let too_long = || CallAbort::Engine("a call's input is longer than the machine's limits allow".into());
-        let input = Input::of(call, head).ok_or_else(too_long)?;
+        let input = Input::of(call, &mut self.head).ok_or_else(too_long)?;
         let length = u32::try_from(input.bytes()).map_err(|_| too_long())?;
         sandbox.refuel()?;
         let (pointer, _) = sandbox.enter(&functions.buffer, length)?;
@@ -207,15 +202,10 @@ impl Instance {
             query: find.function(&exports.query)?,
             migrate: find.function(&exports.migrate)?,
         };
-        let start = match &exports.start {
-            Some(start) => Some(find.function::<(), ()>(start)?),
-            None => None,
-        };
-        let messages = match &exports.messages {
-            Some(address) => Some(find.global(address)?),
-            None => None,
-        };
-        let messages = messages.and_then(|address| address.get(&mut store).i32());
+        let start = exports.start.as_ref().map(|start| find.function::<(), ()>(start));
+        let start = start.transpose()?;
+        let messages = exports.messages.as_ref().map(|address| find.global(address));
+        let messages = messages.transpose()?.and_then(|address| address.get(&mut store).i32());
         store.data_mut().handles = Some(handles);
         let mut sandbox = Sandbox {
             store,
@@ -246,10 +236,12 @@ impl Sandbox {
             .map_err(CallAbort::engine)
     }
 
-    fn remaining_fuel(&mut self) -> Result<i64, String> {
+    fn remaining_fuel(&mut self) -> Result<i64, CallAbort> {
         match self.handles.budget.get(&mut self.store) {
             Val::I64(left) => Ok(left),
-            other => Err(format!("the meter's budget is not an i64 but {other:?}")),
+            other => Err(CallAbort::Engine(format!(
+                "the meter's budget is not an i64 but {other:?}"
+            ))),
         }
     }
 
@@ -269,7 +261,7 @@ impl Sandbox {
             Ok(results) => results,
             Err(error) => return Err(self.classify_abort(error)),
         };
-        let left = self.remaining_fuel().map_err(CallAbort::Engine)?;
+        let left = self.remaining_fuel()?;
         // The code between the last check and the return may have exceeded the budget.
         if left < 0 {
             return Err(CallAbort::Trap(Trap::Fuel));
@@ -298,7 +290,7 @@ impl Sandbox {
             return CallAbort::Engine("the meter's depth is not an i32".into());
         };
         match self.remaining_fuel() {
-            Err(text) => CallAbort::Engine(text),
+            Err(abort) => abort,
             Ok(_) if depth < 0 => CallAbort::Trap(Trap::Depth),
             Ok(left) if left < 0 => CallAbort::Trap(Trap::Fuel),
             Ok(_) => CallAbort::Trap(self.panic().map_or(Trap::Guest, Trap::Panic)),

@@ -43,11 +43,8 @@ pub(super) fn function(
     }
     let mut function = Function::new(declared);
     function.raw(metered.finish());
-    at_most(
-        "bytes in one instrumented function",
-        function.byte_len() as u64,
-        ENGINE_FUNCTION_BYTES_MAX,
-    )?;
+    let bytes = function.byte_len() as u64;
+    at_most("bytes in one instrumented function", bytes, ENGINE_FUNCTION_BYTES_MAX)?;
     Ok(function)
 }
 
@@ -120,9 +117,7 @@ impl<'g> Body<'g> {
         if !reached && self.skips(&operator) {
             return Ok(());
         }
-        let unknown = || Error::Defect {
-            reason: format!("the meter has no cost for {operator:?}"),
-        };
+        let unknown = || Error::defect(format!("the meter has no cost for {operator:?}"));
         self.cost += cost::fixed(&operator).ok_or_else(unknown)?;
         self.values += self.values_of(&operator)?;
         match operator {
@@ -346,10 +341,9 @@ impl<'g> Body<'g> {
             Instruction::LocalTee(self.fuel),
         ];
         let parts = [&depth_check[..], &charge[..], &self.out_of_fuel_check()[..]];
-        parts
-            .concat()
-            .iter()
-            .for_each(|instruction| instruction.encode(&mut out));
+        for instruction in parts.concat() {
+            instruction.encode(&mut out);
+        }
         out.extend(self.done);
         out
     }

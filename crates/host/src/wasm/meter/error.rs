@@ -173,26 +173,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the error's numeric code for replicated replies. Codes are never reused.
-    pub fn code(&self) -> u16 {
-        match self {
-            Error::NotWasm => 1,
-            Error::Component => 2,
-            Error::Invalid { .. } => 3,
-            Error::FeatureNotAllowed { .. } => 4,
-            Error::ModuleTooLarge { .. } => 5,
-            Error::TooMany { .. } => 6,
-            Error::ImportNotAllowed { .. } => 7,
-            Error::ImportNotFunction { .. } => 8,
-            Error::ImportType { .. } => 9,
-            Error::ExportMissing { .. } => 10,
-            Error::ExportType { .. } => 11,
-            Error::MemoryNotExported => 12,
-            Error::ReservedExport { .. } => 13,
-            Error::MemoryTooLarge { .. } => 14,
-            Error::TableTooLarge { .. } => 15,
-            Error::Defect { .. } => 16,
-        }
+    pub(super) fn defect(reason: impl Into<String>) -> Error {
+        Error::Defect { reason: reason.into() }
     }
 }
 
@@ -209,9 +191,7 @@ impl From<wasm_encoder::reencode::Error> for Error {
     fn from(error: wasm_encoder::reencode::Error) -> Self {
         match error {
             wasm_encoder::reencode::Error::ParseError(error) => error.into(),
-            other => Error::Defect {
-                reason: other.to_string(),
-            },
+            other => Error::defect(other.to_string()),
         }
     }
 }

@@ -44,22 +44,12 @@ const ADVICE: &[(WasmFeatures, &str, &str)] = &[
         "build without the target feature tail-call",
     ),
     (
-        WasmFeatures::EXCEPTIONS,
+        WasmFeatures::EXCEPTIONS.union(WasmFeatures::LEGACY_EXCEPTIONS),
         "exceptions",
         "build without the target feature exception-handling (Rust: panic = \"abort\")",
     ),
     (
-        WasmFeatures::LEGACY_EXCEPTIONS,
-        "exceptions",
-        "build without the target feature exception-handling (Rust: panic = \"abort\")",
-    ),
-    (
-        WasmFeatures::GC,
-        "garbage-collected types",
-        "choose a compiler that keeps its objects in linear memory",
-    ),
-    (
-        WasmFeatures::GC_TYPES,
+        WasmFeatures::GC.union(WasmFeatures::GC_TYPES),
         "garbage-collected types",
         "choose a compiler that keeps its objects in linear memory",
     ),

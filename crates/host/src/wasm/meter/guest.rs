@@ -92,11 +92,8 @@ impl<'a> Guest<'a> {
             Payload::ElementSection(section) => self.elements = Some(section),
             Payload::DataCountSection { count, .. } => self.data_count = Some(count),
             Payload::CodeSectionEntry(body) => {
-                at_most(
-                    "bytes in one function",
-                    body.as_bytes().len() as u64,
-                    policy.function_bytes_max as u64,
-                )?;
+                let bytes = body.as_bytes().len() as u64;
+                at_most("bytes in one function", bytes, policy.function_bytes_max as u64)?;
                 self.bodies.push(body);
             }
             Payload::DataSection(section) => self.data = Some(section),
@@ -111,20 +108,11 @@ impl<'a> Guest<'a> {
         for group in section.clone() {
             for sub_type in group?.into_types() {
                 let CompositeInnerType::Func(func) = sub_type.composite_type.inner else {
-                    return Err(Error::Defect {
-                        reason: "a non-function type passed validation".into(),
-                    });
+                    return Err(Error::defect("a non-function type passed validation"));
                 };
-                at_most(
-                    "parameters in one type",
-                    func.params().len() as u64,
-                    policy.arity_max as u64,
-                )?;
-                at_most(
-                    "results in one type",
-                    func.results().len() as u64,
-                    policy.arity_max as u64,
-                )?;
+                let arity_max = policy.arity_max as u64;
+                at_most("parameters in one type", func.params().len() as u64, arity_max)?;
+                at_most("results in one type", func.results().len() as u64, arity_max)?;
                 self.types.push(func);
             }
         }
@@ -135,9 +123,7 @@ impl<'a> Guest<'a> {
     fn read_imports(&mut self, section: ImportSectionReader<'a>, allowed: &[AllowedImport]) -> Result<(), Error> {
         for group in section {
             let Imports::Single(_, import) = group? else {
-                return Err(Error::Defect {
-                    reason: "a compact import passed validation".into(),
-                });
+                return Err(Error::defect("a compact import passed validation"));
             };
             let import = self.allowed_import(import, allowed)?;
             self.imports.push(import);
@@ -202,29 +188,20 @@ impl<'a> Guest<'a> {
 
     fn check_export(&self, required: &RequiredExport, exports: &[wasmparser::Export]) -> Result<(), Error> {
         let name = required.name;
-        let expected = || signature(required.params, required.results);
+        let expected = signature(required.params, required.results);
         let Some(export) = exports.iter().find(|export| export.name == name) else {
-            return Err(Error::ExportMissing {
-                name,
-                expected: expected(),
-            });
+            return Err(Error::ExportMissing { name, expected });
         };
-        if export.kind != ExternalKind::Func {
-            return Err(Error::ExportType {
-                name,
-                expected: expected(),
-                found: format!("a {:?}", export.kind).to_lowercase(),
-            });
-        }
-        let found = self.func_type(self.function_type_index(export.index)?)?;
-        if !same(found, required.params, required.results) {
-            return Err(Error::ExportType {
-                name,
-                expected: expected(),
-                found: signature(found.params(), found.results()),
-            });
-        }
-        Ok(())
+        let found = if export.kind == ExternalKind::Func {
+            let found = self.func_type(self.function_type_index(export.index)?)?;
+            if same(found, required.params, required.results) {
+                return Ok(());
+            }
+            signature(found.params(), found.results())
+        } else {
+            format!("a {:?}", export.kind).to_lowercase()
+        };
+        Err(Error::ExportType { name, expected, found })
     }
 
     /// Returns the type index of an imported or defined function.
@@ -234,16 +211,14 @@ impl<'a> Guest<'a> {
             None => Some(self.imports[index].type_index),
             Some(defined) => self.functions.get(defined).copied(),
         }
-        .ok_or_else(|| Error::Defect {
-            reason: format!("function {function} is referenced but does not exist"),
-        })
+        .ok_or_else(|| Error::defect(format!("function {function} is referenced but does not exist")))
     }
 
     /// Returns the function type at `type_index`.
     pub(super) fn func_type(&self, type_index: u32) -> Result<&FuncType, Error> {
-        self.types.get(type_index as usize).ok_or_else(|| Error::Defect {
-            reason: format!("type {type_index} is referenced but does not exist"),
-        })
+        self.types
+            .get(type_index as usize)
+            .ok_or_else(|| Error::defect(format!("type {type_index} is referenced but does not exist")))
     }
 }
 
@@ -252,9 +227,7 @@ impl<'a> Guest<'a> {
 pub(super) fn validate_output(module: &[u8]) -> Result<(), Error> {
     match Validator::new_with_features(FEATURES).validate_all(module) {
         Ok(_) => Ok(()),
-        Err(error) => Err(Error::Defect {
-            reason: quoted(&error.to_string()),
-        }),
+        Err(error) => Err(Error::defect(quoted(&error.to_string()))),
     }
 }
 
@@ -305,12 +278,10 @@ fn validate(module: &[u8]) -> Result<(), Error> {
     // The parser's errors do not identify these two features when they are missing.
     let unnamed = [WasmFeatures::MULTI_MEMORY, WasmFeatures::REFERENCE_TYPES];
     let missing = error.missing_wasm_feature().or_else(|| {
-        let enough = |feature| {
-            Validator::new_with_features(FEATURES.union(feature))
-                .validate_all(module)
-                .is_ok()
-        };
-        unnamed.into_iter().find(|&feature| enough(feature))
+        let validator = |feature| Validator::new_with_features(FEATURES.union(feature));
+        unnamed
+            .into_iter()
+            .find(|&feature| validator(feature).validate_all(module).is_ok())
     });
     let Some(missing) = missing else {
         return Err(error.into());
