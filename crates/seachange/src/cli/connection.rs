@@ -1,13 +1,16 @@
 //! Connects client commands to a cluster, and maps client errors to messages and exit codes.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use client::wire::{Code, Health, Member, Problem, Status};
 use client::{Admin, Client, HttpRequest};
 use environment::Environment;
 use futures::FutureExt;
+use serde::Serialize;
 
 use super::exit::{CliError, Exit};
+use super::output;
 use super::quantity::seconds_within;
 
 /// Flags of every client command.
@@ -38,13 +41,40 @@ pub struct ClusterFlags {
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterFlags {
+    /// Prints a command's result: `value` with `--json`, and otherwise `text`.
+    ///
+    /// # Errors
+    /// Standard output is closed.
+    pub fn print(&self, value: &impl Serialize, text: impl AsRef<str>) -> anyhow::Result<()> {
+        output::json_or_line(self.json, value, text)
+    }
+
+    /// Prints a list: one line per item with `--json`, and otherwise a table, or `if_empty` if there are no items.
+    ///
+    /// # Errors
+    /// Standard output is closed.
+    pub fn print_list<T: Serialize, const N: usize>(
+        &self,
+        items: &[T],
+        if_empty: &str,
+        heading: [&str; N],
+        row: impl Fn(&T) -> [String; N],
+    ) -> anyhow::Result<()> {
+        if self.json {
+            items.iter().try_for_each(output::json)
+        } else if items.is_empty() {
+            output::line(if_empty)
+        } else {
+            output::line(output::table(heading, items.iter().map(row)))
+        }
+    }
+
     /// Returns a client for the administrative API.
     ///
     /// # Errors
     /// An address is invalid.
     pub fn admin(&self, environment: &Environment) -> anyhow::Result<Admin> {
-        let admin = Admin::new(environment.clone(), self.options()).map_err(|error| usage(&error))?;
-        Ok(if self.here { admin.here() } else { admin })
+        self.admin_with_timeout(environment, Duration::from_secs(self.timeout.into()))
     }
 
     /// Returns a client for the administrative API with the timeout `time_max`, for long-running calls.
@@ -66,7 +96,8 @@ impl ClusterFlags {
             let cause = "--here cannot be used to send commands: only the serving cluster accepts them";
             return Err(CliError::usage(cause, "Omit --here.").into());
         }
-        Ok(Client::connect(environment.clone(), self.options()).map_err(|error| usage(&error))?)
+        let options = options(&self.at).deadline(Duration::from_secs(self.timeout.into()));
+        Ok(Client::connect(environment.clone(), options).map_err(|error| usage(&error))?)
     }
 
     /// Runs a long operation on one node while probing the node's health. Gives up if no probe succeeds for `--timeout`
@@ -99,11 +130,12 @@ impl ClusterFlags {
         loop {
             let left = limit.saturating_sub(clock.now() - last_success);
             let cause = match run_probe(probe, address, environment, left.max(PROBE_TIMEOUT_MIN)).await {
-                Ok(()) => {
+                Ok(None) => {
                     last_success = clock.now();
                     String::new()
                 }
-                Err(cause) => cause,
+                Ok(Some(cause)) => cause,
+                Err(error) => reason(&error),
             };
             if clock.now() - last_success >= limit {
                 return cause;
@@ -119,36 +151,26 @@ impl ClusterFlags {
     pub async fn serving(&self, environment: &Environment) -> anyhow::Result<String> {
         let probes = self.at.iter().map(|address| health_of(address, environment));
         let health = futures::future::join_all(probes).await;
-        let mut ready = self
-            .at
-            .iter()
-            .zip(health)
-            .filter(|(_, health)| health.as_ref().is_some_and(|it| it.ok));
-        if let Some((address, _)) = ready.next() {
+        let mut nodes = self.at.iter().zip(health);
+        if let Some((address, _)) = nodes.find(|(_, health)| health.as_ref().is_some_and(|it| it.ok)) {
             return Ok(address.clone());
         }
-        let admin = self.admin(environment)?;
-        let response = admin
-            .http()
-            .send(&HttpRequest::get("/v1/status"))
-            .await
-            .map_err(explain)?;
-        Ok(response.address)
-    }
-
-    fn options(&self) -> client::Options {
-        options(&self.at).deadline(Duration::from_secs(self.timeout.into()))
+        let (admin, request) = (self.admin(environment)?, HttpRequest::get("/v1/status"));
+        Ok(admin.http().send(&request).await?.address)
     }
 }
 
-/// Normalizes an address by removing surrounding whitespace, a URL scheme and trailing slashes.
-///
-/// # Errors
-/// Never fails. It returns a `Result` so that it can be used as a clap value parser.
-pub fn address(text: &str) -> Result<String, String> {
+/// Removes surrounding whitespace, a URL scheme and trailing slashes from an address.
+#[must_use]
+pub fn bare_address(text: &str) -> String {
     let text = text.trim();
     let bare = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
-    Ok(bare.unwrap_or(text).trim_end_matches('/').to_owned())
+    bare.unwrap_or(text).trim_end_matches('/').to_owned()
+}
+
+/// Wraps [`bare_address`] as a clap value parser.
+pub fn address(text: &str) -> Result<String, Infallible> {
+    Ok(bare_address(text))
 }
 
 /// The health check that a node must keep passing during a long operation.
@@ -165,24 +187,21 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum timeout of one probe.
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-async fn run_probe(probe: Probe, address: &str, environment: &Environment, limit: Duration) -> Result<(), String> {
-    let text = |error: client::Error| reason(&error);
+/// Probes a node once. Returns `None` if it passes, and otherwise the reason that the node gives.
+async fn run_probe(
+    probe: Probe,
+    address: &str,
+    environment: &Environment,
+    limit: Duration,
+) -> Result<Option<String>, client::Error> {
     let path = match probe {
         Probe::Alive => "/healthz",
         Probe::HasLeader => "/readyz",
     };
-    let admin = Admin::new(environment.clone(), options(&[address.to_owned()]).deadline(limit)).map_err(text)?;
-    let response = admin
-        .http()
-        .send_to(address, &HttpRequest::get(path))
-        .await
-        .map_err(text)?;
-    let health: Health = response.json().map_err(text)?;
-    if health.ok || health.leader == Some(true) {
-        Ok(())
-    } else {
-        Err(health.reason.unwrap_or_default())
-    }
+    let admin = Admin::new(environment.clone(), options(&[address.to_owned()]).deadline(limit))?;
+    let health: Health = admin.http().send_to(address, &HttpRequest::get(path)).await?.json()?;
+    let passes = health.ok || health.leader == Some(true);
+    Ok((!passes).then(|| health.reason.unwrap_or_default()))
 }
 
 fn options(addresses: &[String]) -> client::Options {
@@ -227,23 +246,37 @@ pub fn is_from_member(status: &Status, member: &Member, cluster: &str) -> bool {
 /// # Errors
 /// The node did not respond within a short timeout.
 pub async fn fetch_status(address: &str, environment: &Environment) -> Result<Status, client::Error> {
+    status_client(address, environment)?.status().await
+}
+
+fn status_client(address: &str, environment: &Environment) -> Result<Admin, client::Error> {
     let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
-    Admin::new(environment.clone(), options)?.status().await
+    Admin::new(environment.clone(), options)
 }
 
 /// Returns the readiness of the node at `address`, or `None` if it does not respond.
 pub async fn health_of(address: &str, environment: &Environment) -> Option<Health> {
-    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
-    let admin = Admin::new(environment.clone(), options).ok()?;
+    let admin = status_client(address, environment).ok()?;
     let response = admin.http().send_to(address, &HttpRequest::get("/readyz")).await;
     response.ok()?.json().ok()
 }
 
 /// Returns the metrics page of the node at `address`, or `None` if it does not respond.
 pub async fn metrics_of(address: &str, environment: &Environment) -> Option<String> {
-    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
-    let admin = Admin::new(environment.clone(), options).ok()?;
+    let admin = status_client(address, environment).ok()?;
     admin.metrics().await.ok()
+}
+
+/// Applies [`explain`] if `error` is a client error, and returns any other error unchanged.
+///
+/// This is done to the final error of every command, so a command can pass client errors on with `?`. Code that
+/// displays or inspects an error before the command ends must explain it first.
+#[must_use]
+pub fn explained(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast::<client::Error>() {
+        Ok(error) => explain(error).into(),
+        Err(other) => other,
+    }
 }
 
 /// Converts a client error into a message, a remedy and an exit code.
@@ -365,20 +398,11 @@ pub fn explain_plan(error: client::Error) -> CliError {
             | Code::ModuleIncomplete
             | Code::ChangeRefused
     );
-    let cli_error = explain(error);
-    match cli_error.exit {
-        Exit::Failed if refused => CliError {
-            exit: Exit::Blocked,
-            ..cli_error
-        },
-        Exit::Done
-        | Exit::Failed
-        | Exit::Usage
-        | Exit::Unreachable
-        | Exit::OutcomeUnknown
-        | Exit::Warnings
-        | Exit::Blocked => cli_error,
+    let mut cli_error = explain(error);
+    if refused && cli_error.exit == Exit::Failed {
+        cli_error.exit = Exit::Blocked;
     }
+    cli_error
 }
 
 #[cfg(test)]
@@ -443,6 +467,8 @@ mod tests {
         ] {
             assert_eq!(explain(error.clone()).exit, exit, "{error}");
             assert_eq!(explain_plan(error.clone()).exit, exit, "{error}");
+            let passed_on = explained(error.clone().into());
+            assert_eq!(passed_on.downcast_ref(), Some(&explain(error)));
         }
         for code in [Code::ChangeRefused, Code::ManifestInvalid, Code::Malformed] {
             assert_eq!(explain(problem(code)).exit, Exit::Failed, "{code}");

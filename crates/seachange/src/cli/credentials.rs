@@ -83,11 +83,7 @@ impl Credentials {
 /// Returns the TLS file paths. The key defaults to the certificate's path with the extension `.key`.
 #[must_use]
 pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Files {
-    let beside = || {
-        certificate
-            .as_ref()
-            .map(|certificate| certificate.with_extension("key"))
-    };
+    let beside = || Some(certificate.as_ref()?.with_extension("key"));
     Files {
         authorities: authorities.clone(),
         certificate: certificate.clone(),

@@ -8,33 +8,25 @@ use serde_json::json;
 /// The exit code of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// 0: success.
-    Done,
-    /// 1: the request was rejected or failed. Nothing was done, unless the message says otherwise.
-    Failed,
-    /// 2: invalid usage.
-    Usage,
-    /// 3: no node could be reached.
-    Unreachable,
-    /// 4: the outcome is unknown; the request may have taken effect.
-    OutcomeUnknown,
-    /// 5: a dry run has warnings.
-    Warnings,
-    /// 6: an installation or upgrade was rejected, or would be.
-    Blocked,
+    /// Success.
+    Done = 0,
+    /// The request was rejected or failed. Nothing was done, unless the message says otherwise.
+    Failed = 1,
+    /// Invalid usage.
+    Usage = 2,
+    /// No node could be reached.
+    Unreachable = 3,
+    /// The outcome is unknown; the request may have taken effect.
+    OutcomeUnknown = 4,
+    /// A dry run has warnings.
+    Warnings = 5,
+    /// An installation or upgrade was rejected, or would be.
+    Blocked = 6,
 }
 
 impl Exit {
     fn code(self) -> u8 {
-        match self {
-            Exit::Done => 0,
-            Exit::Failed => 1,
-            Exit::Usage => 2,
-            Exit::Unreachable => 3,
-            Exit::OutcomeUnknown => 4,
-            Exit::Warnings => 5,
-            Exit::Blocked => 6,
-        }
+        self as u8
     }
 
     /// Returns the default error code for this exit code.

@@ -6,6 +6,21 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error as _};
 
+/// The reason why a size or duration was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidQuantity {
+    #[error("{0:?} is not a valid size: use a number of bytes, or a size such as 256MiB")]
+    Size(String),
+    /// The text, and the unit of a bare number.
+    #[error("{0:?} is not a valid duration: use a number of {1}, or a duration such as 90s, 10m or 2h")]
+    Duration(String, &'static str),
+    /// The text, and the unit that it is not a multiple of.
+    #[error("{0:?} is not a whole number of {1}")]
+    Fraction(String, &'static str),
+    #[error("must be {0} to {1} seconds")]
+    OutOfRange(u64, u64),
+}
+
 /// Size units and their factors. A single letter is a binary unit, as in Unix tools.
 const SIZES: [(&str, u64); 13] = [
     ("", 1),
@@ -27,7 +42,7 @@ const SIZES: [(&str, u64); 13] = [
 ///
 /// # Errors
 /// The text is not a valid size.
-pub fn bytes(text: &str) -> Result<u64, String> {
+pub fn bytes(text: &str) -> Result<u64, InvalidQuantity> {
     let text = text.trim();
     let digits = text
         .find(|character: char| !character.is_ascii_digit())
@@ -38,14 +53,14 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     number
         .zip(factor)
         .and_then(|(number, factor)| number.checked_mul(factor))
-        .ok_or_else(|| format!("{text:?} is not a valid size: use a number of bytes, or a size such as 256MiB"))
+        .ok_or_else(|| InvalidQuantity::Size(text.to_owned()))
 }
 
 /// Parses a duration into seconds, such as `90`, `10m` or `1h 30m`.
 ///
 /// # Errors
 /// The text is not a duration, or not a whole number of seconds.
-pub fn seconds(text: &str) -> Result<u64, String> {
+pub fn seconds(text: &str) -> Result<u64, InvalidQuantity> {
     time(text, Duration::from_secs(1), "seconds")
 }
 
@@ -53,7 +68,7 @@ pub fn seconds(text: &str) -> Result<u64, String> {
 ///
 /// # Errors
 /// The text is not a duration, or not a whole number of hours.
-pub fn hours(text: &str) -> Result<u64, String> {
+pub fn hours(text: &str) -> Result<u64, InvalidQuantity> {
     time(text, Duration::from_secs(3600), "hours")
 }
 
@@ -61,31 +76,28 @@ pub fn hours(text: &str) -> Result<u64, String> {
 ///
 /// # Errors
 /// The text is not a duration, or not a whole number of milliseconds.
-pub fn milliseconds(text: &str) -> Result<u64, String> {
+pub fn milliseconds(text: &str) -> Result<u64, InvalidQuantity> {
     time(text, Duration::from_millis(1), "milliseconds")
 }
 
-fn time(text: &str, unit: Duration, units: &str) -> Result<u64, String> {
+fn time(text: &str, unit: Duration, units: &'static str) -> Result<u64, InvalidQuantity> {
     let text = text.trim();
     if let Ok(number) = text.parse() {
         return Ok(number);
     }
-    let time = humantime::parse_duration(text);
-    let time = time.map_err(|_| {
-        format!("{text:?} is not a valid duration: use a number of {units}, or a duration such as 90s, 10m or 2h")
-    })?;
+    let time = humantime::parse_duration(text).map_err(|_| InvalidQuantity::Duration(text.to_owned(), units))?;
     match time.as_nanos() % unit.as_nanos() {
         0 => Ok(u64::try_from(time.as_nanos() / unit.as_nanos()).unwrap_or(u64::MAX)),
-        _ => Err(format!("{text:?} is not a whole number of {units}")),
+        _ => Err(InvalidQuantity::Fraction(text.to_owned(), units)),
     }
 }
 
 /// Parses a duration of `MIN` to `MAX` seconds. For use as a clap value parser.
-pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32, String> {
+pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32, InvalidQuantity> {
     let seconds = seconds(text)?;
     match u32::try_from(seconds) {
         Ok(fits) if (MIN..=MAX).contains(&seconds) => Ok(fits),
-        Ok(_) | Err(_) => Err(format!("must be {MIN} to {MAX} seconds")),
+        Ok(_) | Err(_) => Err(InvalidQuantity::OutOfRange(MIN, MAX)),
     }
 }
 
@@ -99,7 +111,7 @@ enum NumberOrString {
 
 macro_rules! read_from_file {
     ($($name:ident by $parse:ident;)*) => {
-        $(/// The same in the configuration file, where a number may stand without quotation marks; an empty text says nothing.
+        $(/// Deserializes the quantity from the configuration file, as a number or a string. An empty string means unset.
         pub(crate) fn $name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
             match NumberOrString::deserialize(deserializer) {
                 Ok(NumberOrString::Number(number)) => Ok(Some(number)),
@@ -147,11 +159,14 @@ mod tests {
         );
         assert_eq!([hours("48"), hours("7d")], [Ok(48), Ok(168)]);
         assert_eq!([milliseconds("2s"), milliseconds("250ms")], [Ok(2000), Ok(250)]);
-        assert!(hours("90m").unwrap_err().contains("whole number of hours"));
+        assert_eq!(hours("90m"), Err(InvalidQuantity::Fraction("90m".into(), "hours")));
         for bad in ["", "soon", "-5", "10 parsecs"] {
             assert!(seconds(bad).is_err(), "{bad}");
         }
         assert_eq!(seconds_within::<1, 3600>("1m"), Ok(60));
-        assert!(seconds_within::<1, 3600>("2h").unwrap_err().contains("1 to 3600"));
+        assert_eq!(
+            seconds_within::<1, 3600>("2h"),
+            Err(InvalidQuantity::OutOfRange(1, 3600))
+        );
     }
 }

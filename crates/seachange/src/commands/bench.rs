@@ -9,8 +9,7 @@ use crate::cli::credentials::Credentials;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
-use crate::commands::demo::bench;
-use crate::commands::demo::bench::Plan;
+use crate::commands::demo::bench::{self, Plan};
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
@@ -82,9 +81,6 @@ impl WriteArguments {
             tls: self.tls,
         };
         let measured = bench::write(&plan, &self.at, environment).await?;
-        if self.json {
-            return output::json(&measured);
-        }
-        output::line(measured.text())
+        output::json_or_line(self.json, &measured, measured.text())
     }
 }

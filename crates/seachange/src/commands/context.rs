@@ -13,16 +13,32 @@ use crate::cli::output;
 pub enum Command {
     /// Save a cluster's addresses, and the credentials given on the command line, under a name
     #[command(after_help = ADD_HELP)]
-    Add(AddArguments),
+    Add {
+        /// Name of the context
+        name: String,
+        /// HTTP addresses of nodes; any one of them is enough to reach the cluster
+        #[arg(long, required = true, value_name = "HOST:PORT[,…]", value_delimiter = ',', value_parser = address)]
+        at: Vec<String>,
+    },
     /// Select the context that commands use by default
     #[command(after_help = "Examples:\n  seachange context use production\n  seachange context use")]
-    Use(UseArguments),
+    Use {
+        /// Name of the context; omit it to stop using a context
+        name: Option<String>,
+    },
     /// List the contexts; the current one is marked with a star
     #[command(after_help = "Example:\n  seachange context list")]
-    List(ListArguments),
+    List {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Delete a context
     #[command(after_help = "Example:\n  seachange context remove production")]
-    Remove(NameArguments),
+    Remove {
+        /// Name of the context
+        name: String,
+    },
 }
 
 const ADD_HELP: &str = "\
@@ -33,38 +49,6 @@ Example:
 Contexts are stored in ~/.config/seachange/contexts.toml, with the paths of the credential files, not their contents.
 --context NAME or SEACHANGE_CONTEXT selects one for a single command, and overrides other environment variables. A command with --at uses no context.";
 
-/// Flags of `context add`.
-#[derive(Debug, clap::Args)]
-pub struct AddArguments {
-    /// Name of the context
-    pub name: String,
-    /// HTTP addresses of nodes; any one of them is enough to reach the cluster
-    #[arg(long, required = true, value_name = "HOST:PORT[,…]", value_delimiter = ',', value_parser = address)]
-    pub at: Vec<String>,
-}
-
-/// Flags of `context use`.
-#[derive(Debug, clap::Args)]
-pub struct UseArguments {
-    /// Name of the context; omit it to stop using a context
-    pub name: Option<String>,
-}
-
-/// Flags of `context list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    /// Print JSON
-    #[arg(long)]
-    pub json: bool,
-}
-
-/// Flags of `context remove`.
-#[derive(Debug, clap::Args)]
-pub struct NameArguments {
-    /// Name of the context
-    pub name: String,
-}
-
 impl Command {
     /// Runs the subcommand.
     ///
@@ -73,7 +57,7 @@ impl Command {
     pub fn run(self, credentials: &Credentials) -> anyhow::Result<()> {
         let mut all = Contexts::load()?;
         match self {
-            Command::Add(AddArguments { name, at }) => {
+            Command::Add { name, at } => {
                 if !machine::manifest::is_name(&name) {
                     let what = format!("{name:?} is not a valid context name");
                     return Err(CliError::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
@@ -92,7 +76,7 @@ impl Command {
                     "saved context {name}; make it the default with seachange context use {name}"
                 ))
             }
-            Command::Use(UseArguments { name }) => {
+            Command::Use { name } => {
                 name.as_deref().map(|name| all.named(name)).transpose()?;
                 all.current = name;
                 all.save()?;
@@ -108,9 +92,8 @@ impl Command {
                     None => output::line("no context is selected"),
                 }
             }
-            Command::List(ListArguments { json: true }) => output::json(&all),
-            Command::List(ListArguments { json: false }) => output::line(table(&all)),
-            Command::Remove(NameArguments { name }) => {
+            Command::List { json } => output::json_or_line(json, &all, table(&all)),
+            Command::Remove { name } => {
                 all.named(&name)?;
                 all.contexts.remove(&name);
                 all.current = all.current.filter(|current| *current != name);
@@ -122,17 +105,14 @@ impl Command {
 }
 
 fn table(all: &Contexts) -> String {
-    let heading = ["", "name", "at", "credentials"].map(str::to_owned).to_vec();
+    if all.contexts.is_empty() {
+        return "there are no contexts: seachange context add creates one".to_owned();
+    }
     let rows = all.contexts.iter().map(|(name, context)| {
         let star = if all.current.as_ref() == Some(name) { "*" } else { "" };
         let shown = [&context.certificate, &context.token_file].into_iter().flatten();
         let shown: Vec<String> = shown.map(|path| path.display().to_string()).collect();
-        vec![star.to_owned(), name.clone(), context.at.join(","), shown.join(" ")]
+        [star.to_owned(), name.clone(), context.at.join(","), shown.join(" ")]
     });
-    let rows: Vec<_> = std::iter::once(heading).chain(rows).collect();
-    if all.contexts.is_empty() {
-        "there are no contexts: seachange context add creates one".to_owned()
-    } else {
-        output::columns(&rows)
-    }
+    output::table(["", "name", "at", "credentials"], rows)
 }

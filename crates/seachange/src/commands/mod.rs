@@ -24,40 +24,21 @@ use clap::builder::Resettable;
 use clap::{ColorChoice, FromArgMatches, ValueEnum};
 use environment::Environment;
 
-use crate::cli::contexts;
-use crate::cli::contexts::Context;
+use crate::cli::connection::explained;
+use crate::cli::contexts::{self, Context};
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::cli::style::ColorWhen;
 use apps::change;
-use cluster::doctor;
-use cluster::level;
-use cluster::settings;
-use cluster::status;
-use data::query;
-use data::send;
+use cluster::{doctor, level, settings, status};
+use data::{query, send};
 use kafka::topic;
-use members::recover;
-use members::roll;
-use security::access;
-use security::audit;
-use security::cert;
-use security::role;
-use security::tls;
-use security::token;
-use storage::backup;
-use storage::entry;
-use storage::rebuild;
-use storage::replay;
-use storage::restore;
-use storage::verify;
-use streams::consumer;
-use streams::stream;
-use streams::tail;
-use tables::get;
-use tables::scan;
-use tables::watch;
+use members::{recover, roll};
+use security::{access, audit, cert, role, tls, token};
+use storage::{backup, entry, rebuild, replay, restore, verify};
+use streams::{consumer, stream, tail};
+use tables::{get, scan, watch};
 
 /// Seachange runs deterministic applications on a replicated log, and upgrades them without downtime
 #[derive(Debug, clap::Parser)]
@@ -221,7 +202,7 @@ impl Arguments {
             | Command::Context(_) => environment,
             _ => self.credentials.apply_to(environment)?,
         };
-        match self.command {
+        let result = match self.command {
             Command::Serve(arguments) => arguments.run(environment).await,
             Command::Demo(arguments) => arguments.run(environment).await,
             Command::Bench(command) => command.run(&self.credentials, environment).await,
@@ -259,7 +240,8 @@ impl Arguments {
             Command::Settings(command) => command.run(environment).await,
             Command::Roll(arguments) => arguments.run(environment).await,
             Command::Completions(arguments) => arguments.run(),
-        }
+        };
+        result.map_err(explained)
     }
 }
 

@@ -14,8 +14,7 @@ use tracing_subscriber::EnvFilter;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::server::config::{Config, Flags, LogLevels};
-use crate::server::departed;
-use crate::server::departed::DataState;
+use crate::server::departed::{self, DataState};
 use crate::server::running::Running;
 
 /// The node logs a warning at startup if its open file limit is below this value.
@@ -134,18 +133,10 @@ impl Arguments {
         let json = self.json;
         environment.spawn_worker("standard output", async move {
             let Ready { name, http, peer, .. } = &ready;
-            let kafka = ready
-                .kafka
-                .as_ref()
-                .map(|kafka| format!(", Kafka on {kafka}"))
-                .unwrap_or_default();
-            let printed = if json {
-                output::json(&ready)
-            } else {
-                output::line(format!(
-                    "seachange: node {name:?} serves HTTP on {http}, peers on {peer}{kafka}"
-                ))
-            };
+            let kafka = ready.kafka.as_ref().map(|kafka| format!(", Kafka on {kafka}"));
+            let kafka = kafka.unwrap_or_default();
+            let text = format!("seachange: node {name:?} serves HTTP on {http}, peers on {peer}{kafka}");
+            let printed = output::json_or_line(json, &ready, text);
             if let Err(error) = printed {
                 tracing::warn!(%http, %peer, "cannot write the listening addresses to standard output: {error:#}");
             }

@@ -10,6 +10,7 @@ use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
 pub use client::health::format::grouped;
+use client::wire::Row;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -17,8 +18,7 @@ use unicode_width::UnicodeWidthStr;
 
 pub use self::object::JsonObject;
 use super::exit;
-use super::style;
-use super::style::Highlight;
+use super::style::{self, Highlight};
 use crate::cli::log;
 
 /// Writes escaped text and a newline to standard output.
@@ -58,6 +58,25 @@ pub fn bytes(bytes: &[u8]) -> anyhow::Result<()> {
 /// Standard output is closed.
 pub fn json(value: &impl Serialize) -> anyhow::Result<()> {
     unescaped_line(&serde_json::to_string(value)?)
+}
+
+/// Writes `value` as JSON if `is_json` is set, and otherwise `text`.
+///
+/// # Errors
+/// Standard output is closed.
+pub fn json_or_line(is_json: bool, value: &impl Serialize, text: impl AsRef<str>) -> anyhow::Result<()> {
+    if is_json { json(value) } else { line(text) }
+}
+
+/// Writes a row as JSON, or as its key and document separated by a tab.
+///
+/// # Errors
+/// Standard output is closed.
+pub fn row(is_json: bool, row: &Row) -> anyhow::Result<()> {
+    if is_json {
+        return json(row);
+    }
+    line(format!("{}\t{}", text(&row.key), text(&row.document)))
 }
 
 /// Writes a progress message to standard error, so that it does not mix with the result. Write errors are ignored. A
@@ -132,10 +151,8 @@ pub fn error(error: &anyhow::Error, json: bool) {
     if json {
         progress(exit::to_json(error).to_string());
     } else {
-        progress(format!(
-            "{} {error:#}",
-            style::paint_error("seachange:", Highlight::Bad)
-        ));
+        let program = style::paint_error("seachange:", Highlight::Bad);
+        progress(format!("{program} {error:#}"));
     }
 }
 
@@ -234,7 +251,22 @@ impl Drop for Panel {
     }
 }
 
-/// Formats a table in which each column is as wide as its widest cell. The first row is the heading.
+/// Formats a table with a heading. See [`columns`].
+#[must_use]
+pub fn table<const N: usize>(heading: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let rows = std::iter::once(heading.map(str::to_owned)).chain(rows);
+    columns(&rows.map(Vec::from).collect::<Vec<_>>())
+}
+
+/// Formats names and their values as two columns. See [`columns`].
+#[must_use]
+pub fn fields<'a>(fields: impl IntoIterator<Item = (&'a str, String)>) -> String {
+    let rows = fields.into_iter().map(|(name, value)| vec![name.to_owned(), value]);
+    columns(&rows.collect::<Vec<_>>())
+}
+
+/// Formats a table in which each column is as wide as its widest cell. The first row is the heading. Cells are
+/// escaped with [`one_line`].
 #[must_use]
 pub fn columns(rows: &[Vec<String>]) -> String {
     let one_line = |row: &Vec<String>| row.iter().map(|cell| one_line(cell).into_owned()).collect();
@@ -285,6 +317,13 @@ pub fn whole_text(bytes: &[u8]) -> String {
 pub fn time_left(until_ms: u64, now_ms: u64) -> humantime::FormattedDuration {
     let seconds = until_ms.saturating_sub(now_ms).div_ceil(1000);
     humantime::format_duration(Duration::from_secs(seconds))
+}
+
+/// Returns the average rate per second.
+#[must_use]
+pub fn per_second(count: u64, elapsed: Duration) -> u64 {
+    let us = elapsed.as_micros().max(1);
+    u64::try_from(u128::from(count) * 1_000_000 / us).unwrap_or(u64::MAX)
 }
 
 /// Formats milliseconds since the Unix epoch as an RFC 3339 timestamp.

@@ -5,7 +5,6 @@ use client::Admin;
 use client::wire::{ApplicationInfo, ChangeRecord, CodeSource, VersionInfo};
 
 use super::package::{Package, PackagedCode};
-use crate::cli::connection::explain;
 
 /// The state of a version that was already submitted.
 pub(super) enum AlreadyDeployed {
@@ -32,15 +31,14 @@ pub(super) async fn find(
     }
     if app.in_force == Some(version) {
         let change = match app.reversible {
-            Some(change) => Some(admin.change(change).await.map_err(explain)?),
+            Some(change) => Some(admin.change(change).await?),
             None => None,
         };
-        return Ok(Some(AlreadyDeployed::Active(
-            change.filter(|change| change.to == version).map(Box::new),
-        )));
+        let change = change.filter(|change| change.to == version);
+        return Ok(Some(AlreadyDeployed::Active(change.map(Box::new))));
     }
     let Some(id) = app.change else { return Ok(None) };
-    let change = admin.change(id).await.map_err(explain)?;
+    let change = admin.change(id).await?;
     Ok((change.to == version).then_some(AlreadyDeployed::InProgress(id)))
 }
 

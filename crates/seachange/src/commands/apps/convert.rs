@@ -8,7 +8,7 @@ use client::Admin;
 use client::wire::{ApplicationInfo, ConversionRecord, ConversionRequest, IndexRecord, MoveRecord, RowsParameters};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// Flags of `app convert`.
@@ -44,9 +44,9 @@ impl ConvertArguments {
             rows_per_second: self.rows_per_second,
         };
         if request != ConversionRequest::default() {
-            admin.control_conversion(&self.app, &request).await.map_err(explain)?;
+            admin.control_conversion(&self.app, &request).await?;
         }
-        let app = admin.app(&self.app).await.map_err(explain)?;
+        let app = admin.app(&self.app).await?;
         if self.cluster.json {
             return app.conversions.iter().try_for_each(output::json);
         }
@@ -109,8 +109,8 @@ impl ConvertArguments {
             reverse: last_of.is_some(),
             ..RowsParameters::default()
         };
-        let rows = admin.scan_rows(&self.app, &conversion.table, &parameters).await;
-        Ok(rows.map_err(explain)?.rows.into_iter().next().map(|row| row.key))
+        let page = admin.scan_rows(&self.app, &conversion.table, &parameters).await?;
+        Ok(page.rows.into_iter().next().map(|row| row.key))
     }
 }
 
@@ -260,11 +260,8 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
         output::grouped(conversion.rows_per_second)
     );
     for sample in &conversion.samples {
-        text += &format!(
-            "\n  {}: {}",
-            output::one_line(&sample.key),
-            output::one_line(&sample.why)
-        );
+        let (key, reason) = (output::one_line(&sample.key), output::one_line(&sample.why));
+        text += &format!("\n  {key}: {reason}");
     }
     text
 }

@@ -11,10 +11,10 @@ use client::wire::{ChangeRecord, ExtendedManifest, Stage};
 use environment::Environment;
 use machine::Digest;
 
-use super::change_progress::{OutputMode, Watch};
+use super::change_progress::Watch;
 use super::package::{Package, PlanOptions};
-use crate::cli::connection::{ClusterFlags, explain};
-use crate::cli::exit::{CliError, Exit};
+use crate::cli::connection::{ClusterFlags, explained};
+use crate::cli::exit::{CliError, Exit, exit_of};
 use crate::cli::output;
 
 /// Flags of `app dev`.
@@ -98,15 +98,13 @@ impl Arguments {
                 last_error.clear();
                 continue;
             };
+            let error = explained(error);
             let text = format!("{error:#}");
             if text != last_error {
                 output::progress(&text);
             }
             last_error = text;
-            if error
-                .downcast_ref::<CliError>()
-                .is_some_and(|cli_error| cli_error.exit == Exit::Unreachable)
-            {
+            if exit_of(&error) == Exit::Unreachable {
                 seen.clear();
                 environment.sleep(RETRY_DELAY).await;
             }
@@ -163,7 +161,7 @@ impl Arguments {
             return Ok(());
         }
         let name = package.manifest.application.clone();
-        let list = admin.apps().await.map_err(explain)?;
+        let list = admin.apps().await?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
             let highest = app.history.iter().map(|switch| switch.version).max().unwrap_or(0);
             package.manifest.version = package.manifest.version.max(highest + 1);
@@ -176,20 +174,15 @@ impl Arguments {
             ..PlanOptions::FINALIZE
         };
         let change = package.plan(admin, &options).await?;
-        let watch = Watch::new(OutputMode::json_if(self.cluster.json), environment)
-            .of_planned()
-            .give_up_when_stuck();
+        let watch = Watch::deployment(self.cluster.json, environment);
         let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
         watch.until(admin, change, is_done).await?;
         *deployed = Some(built);
         if self.cluster.json {
-            Ok(())
-        } else {
-            output::line(format!(
-                "{name} now runs this build, as version {}",
-                package.manifest.version
-            ))
+            return Ok(());
         }
+        let version = package.manifest.version;
+        output::line(format!("{name} now runs this build, as version {version}"))
     }
 
     /// Returns the build command, or `None` if the application needs no build.
@@ -207,28 +200,24 @@ impl Arguments {
             .current_dir(&self.directory)
             .status();
         let ended = ended.map_err(|error| CliError::failed(format!("cannot run {build:?}: {error}"), ""))?;
-        if ended.success() {
-            Ok(())
-        } else {
-            Err(CliError::failed(
-                format!("{build:?} failed: {ended}"),
-                "Fix the error and save the file to rebuild.",
-            )
-            .into())
-        }
+        let remedy = "Fix the error and save the file to rebuild.";
+        anyhow::ensure!(
+            ended.success(),
+            CliError::failed(format!("{build:?} failed: {ended}"), remedy)
+        );
+        Ok(())
     }
 }
 
 /// Aborts or finalizes an open change, which would block the next one.
 async fn finish(admin: &Admin, change: u64) -> anyhow::Result<()> {
-    let record = admin.change(change).await.map_err(explain)?;
+    let record = admin.change(change).await?;
     let reason = Some("seachange app dev".to_owned());
-    let ended = match record.stage {
-        Stage::Preparing | Stage::Ready => admin.abort(change, reason).await,
-        Stage::Switched => admin.finalize(change, reason).await,
+    match record.stage {
+        Stage::Preparing | Stage::Ready => admin.abort(change, reason).await?,
+        Stage::Switched => admin.finalize(change, reason).await?,
         Stage::Finalized | Stage::Aborted | Stage::Reverted => return Ok(()),
     };
-    ended.map_err(explain)?;
     Ok(())
 }
 

@@ -8,8 +8,7 @@ use host::{Registry, transform};
 
 use super::package::{Package, PackagedCode, PlanOptions};
 use super::timer_versions;
-use crate::cli::connection;
-use crate::cli::connection::{ClusterFlags, explain, explain_plan};
+use crate::cli::connection::{self, ClusterFlags, explain_plan};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::cli::style::{Highlight, paint};
@@ -30,11 +29,7 @@ pub async fn run(
     for check in check_members(admin, package, environment).await? {
         report.add(check);
     }
-    if flags.json {
-        output::json(&report)?
-    } else {
-        output::line(describe(&report))?
-    }
+    flags.print(&report, describe(&report))?;
     conclude(&report)
 }
 
@@ -65,20 +60,14 @@ pub async fn require(
         return Ok(());
     }
     let what = format!("nothing was planned: {}", reasons.join("\n  and: "));
-    Err(CliError::new(
-        Exit::Blocked,
-        what,
-        "Fix the problem and retry; --dry-run shows all checks.",
-    )
-    .into())
+    let remedy = "Fix the problem and retry; --dry-run shows all checks.";
+    Err(CliError::new(Exit::Blocked, what, remedy).into())
 }
 
 /// Returns the cluster's checks of the plan, together with the result of testing the module locally.
 async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<DryRun> {
-    let mut report = admin
-        .dry_run_extended(&package.request(options))
-        .await
-        .map_err(dry_run_error)?;
+    let request = package.request(options);
+    let mut report = admin.dry_run_extended(&request).await.map_err(dry_run_error)?;
     if let PackagedCode::Module(module) = &package.code {
         for check in &mut report.checks {
             if check.name == "module" && check.verdict == Verdict::Pending {
@@ -147,7 +136,7 @@ async fn check_members(admin: &Admin, package: &Package, environment: &Environme
         application: package.manifest.application.clone(),
         version: package.manifest.version,
     });
-    let cluster = admin.status().await.map_err(explain)?;
+    let cluster = admin.status().await?;
     let checks = cluster.members.iter().map(|member| async {
         let status = connection::status_of(&member.http_address, environment).await;
         check_member(member, &cluster, status.as_ref(), linked.as_ref())
@@ -191,37 +180,28 @@ fn unreachable_effect(member: &Member, level: u16, linked: Option<&LinkedVersion
 fn check_responding_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> Check {
     let name = &member.name;
     let missing = linked.filter(|linked| !status.linked.contains(linked));
-    let (verdict, what) = match (missing, &status.parked, member.voter) {
+    match (missing, &status.parked, member.voter) {
         (Some(LinkedVersion { application, version }), _, voter) => {
             let what = format!("version {version} of {application} is not linked into the binary of {name}");
             if voter {
-                (
-                    Verdict::Refused,
-                    format!(
-                        "{what}, and the change would wait for it: run a binary that includes the version there, \
-                             or install a module"
-                    ),
-                )
+                let remedy = "run a binary that includes the version there, or install a module";
+                let what = format!("{what}, and the change would wait for it: {remedy}");
+                node_check(Verdict::Refused, what)
             } else {
-                (
-                    Verdict::Warning,
-                    format!(
-                        "{what}: it is not a voter, and would stop at the switch until its binary includes the version"
-                    ),
-                )
+                let effect = "it is not a voter, and would stop at the switch until its binary includes the version";
+                node_check(Verdict::Warning, format!("{what}: {effect}"))
             }
         }
-        (None, Some(reason), true) => (
-            Verdict::Warning,
-            format!("{name} is parked ({reason}); the change would wait for it"),
-        ),
-        (None, Some(reason), false) => (
-            Verdict::Warning,
-            format!("{name} is parked ({reason}); it is not a voter, so the change does not wait for it"),
-        ),
-        (None, None, _) => (Verdict::Met, format!("{name} is responding and applying entries")),
-    };
-    node_check(verdict, what)
+        (None, Some(reason), voter) => {
+            let effect = if voter {
+                "the change would wait for it"
+            } else {
+                "it is not a voter, so the change does not wait for it"
+            };
+            node_check(Verdict::Warning, format!("{name} is parked ({reason}); {effect}"))
+        }
+        (None, None, _) => node_check(Verdict::Met, format!("{name} is responding and applying entries")),
+    }
 }
 
 fn node_check(verdict: Verdict, what: String) -> Check {
@@ -233,17 +213,12 @@ fn node_check(verdict: Verdict, what: String) -> Check {
 }
 
 fn describe(report: &DryRun) -> String {
-    let mut lines = vec![match report.from {
-        Some(from) => format!(
-            "{} from version {from} to version {}, as of entry {}; nothing was done",
-            report.application, report.to, report.index
-        ),
-        None => format!(
-            "{} version {}, to be installed, as of entry {}; nothing was done",
-            report.application, report.to, report.index
-        ),
-    }];
-    lines.push(String::new());
+    let (name, to, index) = (&report.application, report.to, report.index);
+    let plan = match report.from {
+        Some(from) => format!("{name} from version {from} to version {to}"),
+        None => format!("{name} version {to}, to be installed"),
+    };
+    let mut lines = vec![format!("{plan}, as of entry {index}; nothing was done"), String::new()];
     for check in &report.checks {
         let mark = match check.verdict {
             Verdict::Met => Highlight::Good,
@@ -266,18 +241,14 @@ fn conclude(report: &DryRun) -> anyhow::Result<()> {
     match report.forecast {
         Forecast::Ready => Ok(()),
         Forecast::Warnings => {
-            let what = format!(
-                "the plan would be accepted, with {}",
-                counted(count(Verdict::Warning), "warning")
-            );
+            let warnings = counted(count(Verdict::Warning), "warning");
+            let what = format!("the plan would be accepted, with {warnings}");
             let remedy = "To proceed anyway, run the command without --dry-run.";
             Err(CliError::new(Exit::Warnings, what, remedy).into())
         }
         Forecast::Blocked => {
-            let what = format!(
-                "the plan would be rejected, for {}",
-                counted(count(Verdict::Refused), "reason")
-            );
+            let reasons = counted(count(Verdict::Refused), "reason");
+            let what = format!("the plan would be rejected, for {reasons}");
             Err(CliError::new(Exit::Blocked, what, "Fix the checks that are marked \"no\".").into())
         }
     }
@@ -387,7 +358,7 @@ mod tests {
         for (checks, responses) in [(&cluster, &other), (&elsewhere, &cluster)] {
             let check = check_member(&voter, checks, Some(responses), None);
             assert_eq!(check.verdict, Verdict::Warning);
-            assert!(check.what.contains("the address of n2"), "{}", check.what);
+            assert!(check.what.contains(&format!("({})", responses.node)), "{}", check.what);
         }
     }
 }

@@ -7,14 +7,12 @@ use client::Admin;
 use client::wire::{ChangeRecord, Stage};
 use environment::Environment;
 
-use super::already_deployed;
-use super::already_deployed::AlreadyDeployed;
-use super::change_progress::{OutputMode, Watch};
-use super::dry_run;
+use super::already_deployed::{self, AlreadyDeployed};
+use super::change_progress::Watch;
 use super::package::{Package, PackagedCode, PlanOptions};
 use super::rehearsal::RehearsalFlags;
-use super::trial;
-use crate::cli::connection::{ClusterFlags, explain};
+use super::{dry_run, trial};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 
@@ -92,7 +90,7 @@ impl InstallArguments {
         let package = Package::read(&self.directory, self.native)?;
         let admin = self.cluster.admin(&environment)?;
         let name = package.manifest.application.clone();
-        let list = admin.apps().await.map_err(explain)?;
+        let list = admin.apps().await?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
             if let Some(again) = already_deployed::find(&admin, app, &package).await? {
                 return resume_existing(again, &admin, &package, false, &self.cluster, &environment).await;
@@ -105,8 +103,7 @@ impl InstallArguments {
         if self.dry_run {
             return dry_run::run(&admin, &package, &options, &self.cluster, &environment).await;
         }
-        let change = run(&admin, &package, &options, &self.cluster, &environment).await?;
-        conclude(&change, &self.cluster, &environment)
+        run(&admin, &package, &options, &self.cluster, &environment).await
     }
 }
 
@@ -127,7 +124,7 @@ impl UpgradeArguments {
             return Err(CliError::usage(what, "Specify a directory that belongs to this application.").into());
         }
         let admin = self.cluster.admin(&environment)?;
-        let list = admin.apps().await.map_err(explain)?;
+        let list = admin.apps().await?;
         let app = list.apps.iter().find(|app| app.name == self.app);
         if let Some(app) = app
             && let Some(again) = already_deployed::find(&admin, app, &package).await?
@@ -153,8 +150,7 @@ impl UpgradeArguments {
         if self.only_rehearse {
             return trial::run(&admin, &package, options, &self.cluster, &environment).await;
         }
-        let change = run(&admin, &package, &options, &self.cluster, &environment).await?;
-        conclude(&change, &self.cluster, &environment)
+        run(&admin, &package, &options, &self.cluster, &environment).await
     }
 }
 
@@ -177,21 +173,15 @@ async fn resume_existing(
         }
         AlreadyDeployed::Active(None) => {
             let (name, version) = (&package.manifest.application, package.manifest.version);
-            return if flags.json {
-                output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true }))
-            } else {
-                output::line(format!(
-                    "{name} version {version} is already active: there is nothing to do"
-                ))
-            };
+            let result = serde_json::json!({ "application": name, "version": version, "in_force": true });
+            let text = format!("{name} version {version} is already active: there is nothing to do");
+            return flags.print(&result, text);
         }
         AlreadyDeployed::InProgress(id) => {
             if !flags.json {
                 output::line(format!("change {id} to this version is already in progress"))?;
             }
-            let watch = Watch::new(OutputMode::json_if(flags.json), environment)
-                .of_planned()
-                .give_up_when_stuck();
+            let watch = Watch::deployment(flags.json, environment);
             watch
                 .until(admin, id, |change| is_done(change, finalize && change.finalize))
                 .await?
@@ -222,7 +212,7 @@ async fn run(
     options: &PlanOptions,
     flags: &ClusterFlags,
     environment: &Environment,
-) -> anyhow::Result<ChangeRecord> {
+) -> anyhow::Result<()> {
     dry_run::require(admin, package, options, environment).await?;
     if let PackagedCode::Module(module) = &package.code
         && !flags.json
@@ -231,10 +221,9 @@ async fn run(
         output::line(format!("uploading the module, {bytes} bytes"))?;
     }
     let id = package.plan(admin, options).await?;
-    let watch = Watch::new(OutputMode::json_if(flags.json), environment)
-        .of_planned()
-        .give_up_when_stuck();
-    watch.until(admin, id, |change| is_done(change, options.finalize)).await
+    let watch = Watch::deployment(flags.json, environment);
+    let change = watch.until(admin, id, |change| is_done(change, options.finalize));
+    conclude(&change.await?, flags, environment)
 }
 
 /// Returns whether the new version is active and, if `finalize` is set, the change is finalized.

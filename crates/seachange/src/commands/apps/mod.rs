@@ -20,7 +20,10 @@ mod timers;
 mod trial;
 pub(super) mod warnings;
 
+use client::wire::{ApplicationInfo, VersionInfo};
 use environment::Environment;
+
+use crate::cli::connection::ClusterFlags;
 
 /// The subcommands of `app`.
 #[derive(Debug, clap::Subcommand)]
@@ -49,7 +52,8 @@ pub enum Command {
     /// Show one application: versions, tables, streams, history
     Show(show::ShowArguments),
     /// List the applications
-    List(show::ListArguments),
+    #[command(after_help = "Example:\n  seachange app list")]
+    List(ClusterFlags),
 }
 
 impl Command {
@@ -70,7 +74,13 @@ impl Command {
             Command::Remove(arguments) => arguments.run(environment).await,
             Command::Purge(arguments) => arguments.run(environment).await,
             Command::Show(arguments) => arguments.run(environment).await,
-            Command::List(arguments) => arguments.run(environment).await,
+            Command::List(cluster) => show::list(&cluster, &environment).await,
         }
     }
+}
+
+/// Returns an application's active version, if it has one.
+pub(super) fn active_version(app: &ApplicationInfo) -> Option<&VersionInfo> {
+    let active = app.in_force?;
+    app.versions.iter().find(|version| version.manifest.version == active)
 }

@@ -201,11 +201,8 @@ impl Package {
         if let PackagedCode::Module(module) = &self.code {
             admin.upload_module(module.clone()).await.map_err(explain_plan)?;
         }
-        let planned = admin
-            .plan_extended(&self.request(options))
-            .await
-            .map_err(explain_plan)?;
-        Ok(planned.change)
+        let planned = admin.plan_extended(&self.request(options)).await;
+        Ok(planned.map_err(explain_plan)?.change)
     }
 
     /// Builds the request that plans a change to this version. The module must be uploaded separately.
@@ -215,25 +212,17 @@ impl Package {
             PackagedCode::Module(module) => CodeSource::module(machine::Digest::of(module).to_string()),
             PackagedCode::Native => CodeSource::Native,
         };
-        let PlanOptions {
-            finalize,
-            confirm_within,
-            no_revert_on_trap,
-            refusals_max,
-            allow_breaking,
-            rehearse,
-            verify_data,
-        } = options;
+        let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let plan = PlanRequest {
             manifest: self.manifest.clone(),
             code,
-            finalize: *finalize,
-            confirm_within_ms: confirm_within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
-            revert_on_trap: no_revert_on_trap.then_some(false),
-            refusals_max: *refusals_max,
-            allow_breaking: allow_breaking.clone(),
-            rehearse: rehearse.clone(),
-            verify_data: *verify_data,
+            finalize: options.finalize,
+            confirm_within_ms: options.confirm_within.map(milliseconds),
+            revert_on_trap: options.no_revert_on_trap.then_some(false),
+            refusals_max: options.refusals_max,
+            allow_breaking: options.allow_breaking.clone(),
+            rehearse: options.rehearse.clone(),
+            verify_data: options.verify_data,
         };
         ExtendedPlanRequest::new(plan, self.internal_commands.clone())
     }
@@ -266,11 +255,8 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     }
     let what =
         format!("change {change}, which installs application {TRANSFORM}, was aborted or reverted by another client");
-    Err(CliError::failed(
-        what,
-        "This application is needed to run the manifest's programs. Try again.",
-    )
-    .into())
+    let remedy = "This application is needed to run the manifest's programs. Try again.";
+    Err(CliError::failed(what, remedy).into())
 }
 
 fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
@@ -283,10 +269,8 @@ fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
         .map_err(|error| cannot(error.to_string()))?
         .len();
     if bytes > SCHEMA_BYTES_MAX {
-        return Err(cannot(format!(
-            "its size of {bytes} bytes exceeds the limit of {SCHEMA_BYTES_MAX}"
-        ))
-        .into());
+        let reason = format!("its size of {bytes} bytes exceeds the limit of {SCHEMA_BYTES_MAX}");
+        return Err(cannot(reason).into());
     }
     let text = std::fs::read(path).map_err(|error| cannot(error.to_string()))?;
     let schema = json::parse(&text).map_err(|error| cannot(error.to_string()))?;
@@ -334,9 +318,7 @@ mod tests {
         let manifest: &[u8] = b"application = \"a\"\nversion = 1\nmodule = \"a.wasm\"";
         assert!(refused(&[]).contains("manifest.toml"));
         assert!(refused(&[("manifest.toml", b"application = 1")]).contains("manifest"));
-        assert!(
-            refused(&[("manifest.toml", b"application = \"a\"\nversion = 1")]).contains("does not specify a module")
-        );
+        assert!(refused(&[("manifest.toml", b"application = \"a\"\nversion = 1")]).contains("module = "));
         assert!(refused(&[("manifest.toml", b"\xff\xfea\0")]).contains("UTF-16"));
         assert!(refused(&[]).contains("Specify the directory"));
         assert!(refused(&[("manifest.toml", manifest)]).contains("a.wasm"));
@@ -346,6 +328,6 @@ mod tests {
         assert!(refused(&[("manifest.toml", schema)]).contains("a.json"));
         assert!(refused(&[("manifest.toml", schema), ("a.json", b"{")]).contains("a.json"));
         let long = vec![b' '; SCHEMA_BYTES_MAX as usize + 1];
-        assert!(refused(&[("manifest.toml", schema), ("a.json", &long)]).contains("exceeds the limit"));
+        assert!(refused(&[("manifest.toml", schema), ("a.json", &long)]).contains(&SCHEMA_BYTES_MAX.to_string()));
     }
 }

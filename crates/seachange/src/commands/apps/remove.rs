@@ -4,7 +4,7 @@
 use environment::Environment;
 use serde_json::value::to_raw_value;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{confirmation, output};
 
@@ -61,7 +61,7 @@ impl RemoveArguments {
                 .into());
         }
         let admin = self.cluster.admin(&environment)?;
-        let removed = admin.remove_app(&self.app, self.reason).await.map_err(explain)?;
+        let removed = admin.remove_app(&self.app, self.reason).await?;
         if self.cluster.json {
             return output::json(&removed);
         }
@@ -96,11 +96,11 @@ impl PurgeArguments {
             steps += 1;
             let (purged, gone) = match &self.table {
                 Some(table) => {
-                    let purged = admin.purge_table(&self.app, table).await.map_err(explain)?;
+                    let purged = admin.purge_table(&self.app, table).await?;
                     (to_raw_value(&purged)?, purged.gone)
                 }
                 None => {
-                    let purged = admin.purge_app(&self.app).await.map_err(explain)?;
+                    let purged = admin.purge_app(&self.app).await?;
                     (to_raw_value(&purged)?, purged.gone)
                 }
             };

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use client::Admin;
-use client::wire::{ApplicationInfo, CodeSource, IndexSpec, TimersParameters, UsageList, VersionInfo};
+use client::wire::{ApplicationInfo, CodeSource, IndexSpec, TableSpec, TimersParameters, UsageList, VersionInfo};
 use environment::Environment;
 
-use super::warnings;
-use crate::cli::connection::{ClusterFlags, explain};
+use super::{active_version, timers, warnings};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// The number of recent versions that `app show` describes, in addition to the active one.
@@ -35,16 +35,6 @@ pub struct ShowArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `app list`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Example:
-  seachange app list")]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 impl ShowArguments {
     /// Prints the application.
     ///
@@ -54,106 +44,59 @@ impl ShowArguments {
         let admin = self.cluster.admin(&environment)?;
         let app = self.fetch(&admin).await?;
         if self.usage {
-            let usage = admin.usage_with_timers(&self.app).await.map_err(explain)?;
-            return if self.cluster.json {
-                output::json(&usage)
-            } else {
-                output::line(
-                    describe_usage(&app, &usage.usage, environment.clock.wall_ms())
-                        + &super::timers::describe_pending(&usage),
-                )
-            };
+            let usage = admin.usage_with_timers(&self.app).await?;
+            let text = describe_usage(&app, &usage.usage, environment.clock.wall_ms());
+            return self.cluster.print(&usage, text + &timers::describe_pending(&usage));
         }
         if self.timers {
-            return self.show_timers(&admin).await;
+            let page = async |parameters: &TimersParameters| admin.timers(&self.app, parameters).await;
+            return timers::print_all(self.cluster.json, page).await;
         }
-        if self.cluster.json {
-            return output::json(&app);
-        }
-        output::line(describe(&app))
+        self.cluster.print(&app, describe(&app))
     }
 
     async fn fetch(&self, admin: &Admin) -> anyhow::Result<ApplicationInfo> {
         let Some(version) = self.version else {
-            return Ok(admin.app(&self.app).await.map_err(explain)?);
+            return Ok(admin.app(&self.app).await?);
         };
         let path = format!("/v1/apps/{}?version={version}", client::escape(&self.app));
-        let mut app: ApplicationInfo = admin.http().get_json(&path).await.map_err(explain)?;
+        let mut app: ApplicationInfo = admin.http().get_json(&path).await?;
         // Releases before 0.3.0 ignore the parameter.
         app.versions.retain(|known| known.manifest.version == version);
         app.history.retain(|switch| switch.version == version);
         anyhow::ensure!(!app.versions.is_empty(), "{} has no version {version}", self.app);
         Ok(app)
     }
-
-    /// Prints all pending timers, one page at a time.
-    async fn show_timers(&self, admin: &Admin) -> anyhow::Result<()> {
-        let mut parameters = TimersParameters::default();
-        loop {
-            let page = admin.timers(&self.app, &parameters).await.map_err(explain)?;
-            for row in &page.rows {
-                if self.cluster.json {
-                    output::json(row)?
-                } else {
-                    output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))?
-                }
-            }
-            if page.next.is_none() {
-                return Ok(());
-            }
-            parameters.cursor = page.next;
-        }
-    }
 }
 
-impl ListArguments {
-    /// Prints the applications.
-    ///
-    /// # Errors
-    /// Fails if the cluster does not respond.
-    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.admin(&environment)?;
-        let list = admin.apps().await.map_err(explain)?;
-        if self.cluster.json {
-            return list.apps.iter().try_for_each(output::json);
-        }
-        if list.apps.is_empty() {
-            return output::line("There are no applications yet: `seachange app install DIRECTORY` installs one.");
-        }
-        let mut rows = vec![
-            ["application", "version", "about", "change"]
-                .map(str::to_owned)
-                .to_vec(),
-        ];
-        for app in &list.apps {
-            let running = app
-                .versions
-                .iter()
-                .find(|version| Some(version.manifest.version) == app.in_force);
-            rows.push(vec![
-                app.name.clone(),
-                app.in_force
-                    .map_or_else(|| inactive_label(app).to_owned(), |version| version.to_string()),
-                running
-                    .map(|version| about(&version.manifest.about).to_owned())
-                    .unwrap_or_default(),
-                app.change.map(|change| change.to_string()).unwrap_or_default(),
-            ]);
-        }
-        output::line(output::columns(&rows))
-    }
+/// Prints the applications.
+pub(super) async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?;
+    let list = admin.apps().await?;
+    let if_empty = "There are no applications yet: `seachange app install DIRECTORY` installs one.";
+    let heading = ["application", "version", "about", "change"];
+    cluster.print_list(&list.apps, if_empty, heading, |app| {
+        let version = app.in_force.map(|version| version.to_string());
+        let about = active_version(app).map(|version| translate_about(&version.manifest.about));
+        [
+            app.name.clone(),
+            version.unwrap_or_else(|| inactive_label(app).to_owned()),
+            about.unwrap_or_default().to_owned(),
+            app.change.map(|change| change.to_string()).unwrap_or_default(),
+        ]
+    })
 }
 
 /// Formats how often and how recently each command was sent, including accepted commands that were never sent.
 fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> String {
-    let mut rows = vec![["command", "version", "sent", "last"].map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     let mut row = |command: &str, version: u16, accepted: &str| {
         let mut sent = usage.commands.iter();
         let (count, last) = match sent.find(|used| (used.command.as_str(), used.version) == (command, version)) {
             Some(used) => (output::grouped(used.count), ago(now_ms, used.last_ms)),
             None => ("0".to_owned(), "never".to_owned()),
         };
-        rows.push(vec![command.to_owned(), version.to_string(), count, last + accepted]);
+        rows.push([command.to_owned(), version.to_string(), count, last + accepted]);
     };
     let mut shown = BTreeSet::new();
     for (command, version, becomes) in accepted_commands(app) {
@@ -170,19 +113,19 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
             row(&used.command, used.version, ", no longer accepted");
         }
     }
-    let mut text = output::columns(&rows);
+    let mut text = output::table(["command", "version", "sent", "last"], rows);
     if !usage.consumers.is_empty() {
-        let mut rows = vec![["stream", "consumer", "events", "last"].map(str::to_owned).to_vec()];
-        rows.extend(usage.consumers.iter().map(|consumer| {
+        let rows = usage.consumers.iter().map(|consumer| {
             let events = if consumer.pinned {
                 format!("version {}, pinned", consumer.event_version)
             } else {
                 format!("version {}, as emitted", consumer.event_version)
             };
             let (stream, name) = (consumer.stream.clone(), consumer.name.clone());
-            vec![stream, name, events, ago(now_ms, consumer.last_ms)]
-        }));
-        text = format!("{text}\n\n{}", output::columns(&rows));
+            [stream, name, events, ago(now_ms, consumer.last_ms)]
+        });
+        let table = output::table(["stream", "consumer", "events", "last"], rows);
+        text = format!("{text}\n\n{table}");
     }
     text
 }
@@ -190,8 +133,7 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
 /// Returns each command and payload version that the active version accepts, together with the payload version that the
 /// application's code receives after any upcasts.
 fn accepted_commands(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
-    let mut versions = app.versions.iter();
-    let Some(active) = versions.find(|version| Some(version.manifest.version) == app.in_force) else {
+    let Some(active) = active_version(app) else {
         return Vec::new();
     };
     // Parsing should not fail, because the cluster has already parsed this manifest.
@@ -200,12 +142,8 @@ fn accepted_commands(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
     let mut accepted = Vec::new();
     for command in &manifest.commands {
         let raised = contract.upcasts.iter().filter(|cast| cast.command == command.name);
-        let versions: BTreeSet<u16> = command
-            .versions
-            .iter()
-            .copied()
-            .chain(raised.map(|cast| cast.from))
-            .collect();
+        let mut versions: BTreeSet<u16> = raised.map(|cast| cast.from).collect();
+        versions.extend(&command.versions);
         for version in versions {
             if let Some(path) = contract.upcasts_of(&manifest, &command.name, version) {
                 let becomes = path.last().map_or(version, |cast| cast.to);
@@ -279,17 +217,6 @@ fn describe(app: &ApplicationInfo) -> String {
     output::joined(&lines)
 }
 
-/// Returns the description to display. That of the built-in `documents` application identifies it, so its stored text
-/// cannot change.
-fn about(stored: &str) -> &str {
-    match stored {
-        "Collections of JSON documents, without code of one's own" => {
-            "Collections of JSON documents that need no application code"
-        }
-        _ => stored,
-    }
-}
-
 fn describe_version(version: &VersionInfo) -> Vec<String> {
     let manifest = &version.manifest;
     let code = match &version.code {
@@ -300,30 +227,19 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     let mut lines = vec![format!(
         "version {}, {code}{state}: {}",
         manifest.version,
-        about(&manifest.about)
+        translate_about(&manifest.about)
     )];
     let mut list = |what: &str, names: Vec<String>| {
         if !names.is_empty() {
             lines.push(format!("  {what:<9}{}", names.join(", ")));
         }
     };
-    list(
-        "commands",
-        manifest.commands.iter().map(|command| command.name.clone()).collect(),
-    );
-    list(
-        "queries",
-        manifest.queries.iter().map(|query| query.name.clone()).collect(),
-    );
-    let shaped = |name: &str, shape: u16| format!("{name} (shape {shape})");
-    list(
-        "tables",
-        manifest
-            .tables
-            .iter()
-            .map(|table| shaped(&table.name, table.shape))
-            .collect(),
-    );
+    let commands = manifest.commands.iter().map(|command| command.name.clone());
+    list("commands", commands.collect());
+    let queries = manifest.queries.iter().map(|query| query.name.clone());
+    list("queries", queries.collect());
+    let shaped = |table: &TableSpec| format!("{} (shape {})", table.name, table.shape);
+    list("tables", manifest.tables.iter().map(shaped).collect());
     let indexes = version.indexes.iter().flat_map(|(table, indexes)| {
         let describe = move |index: &IndexSpec| {
             let unique = if index.unique { ", unique" } else { "" };
@@ -334,11 +250,20 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     list("indexes", indexes.collect());
     let moves = version.moves.iter().map(|one| format!("{} from {}", one.to, one.from));
     list("moves", moves.collect());
-    list(
-        "streams",
-        manifest.streams.iter().map(|stream| stream.name.clone()).collect(),
-    );
+    let streams = manifest.streams.iter().map(|stream| stream.name.clone());
+    list("streams", streams.collect());
     lines
+}
+
+/// Returns the description to display. That of the built-in `documents` application identifies it, so its stored text
+/// cannot change.
+fn translate_about(stored: &str) -> &str {
+    match stored {
+        "Collections of JSON documents, without code of one's own" => {
+            "Collections of JSON documents that need no application code"
+        }
+        _ => stored,
+    }
 }
 
 #[cfg(test)]
@@ -391,7 +316,7 @@ mod tests {
         let manifest = include_str!("../../../../../apps/documents/manifest.toml");
         let stored = manifest.lines().find_map(|line| line.strip_prefix("about = "));
         let stored = stored.unwrap().trim_matches('"');
-        assert_ne!(about(stored), stored);
-        assert_eq!(about("A ledger"), "A ledger");
+        assert_ne!(translate_about(stored), stored);
+        assert_eq!(translate_about("A ledger"), "A ledger");
     }
 }

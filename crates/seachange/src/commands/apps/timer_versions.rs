@@ -4,8 +4,6 @@ use client::Admin;
 use client::wire::{Check, CommandSpec, Manifest, Verdict};
 use machine::{Feature, TIMER_VERSION_PREFIX, TIMERS};
 
-use crate::cli::connection::explain;
-
 /// The name of the check in a dry run.
 pub(super) const CHECK: &str = "timer_versions";
 
@@ -14,7 +12,7 @@ pub(super) async fn check(admin: &Admin, manifest: &Manifest, module: &[u8]) -> 
     if manifest.commands.iter().all(|command| command.versions == [1]) || !contains(module, TIMERS) {
         return Ok(None);
     }
-    let level = admin.status().await.map_err(explain)?.level;
+    let level = admin.status().await?.level;
     Ok(warning(manifest, module, level).map(|what| Check {
         name: CHECK.to_owned(),
         verdict: Verdict::Warning,
@@ -29,10 +27,8 @@ fn contains(module: &[u8], text: &str) -> bool {
 fn warning(manifest: &Manifest, module: &[u8], level: u16) -> Option<String> {
     let names = |is_affected: fn(&&CommandSpec) -> bool| {
         let commands = manifest.commands.iter().filter(is_affected);
-        commands
-            .map(|command| command.name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ")
+        let names: Vec<&str> = commands.map(|command| command.name.as_str()).collect();
+        names.join(", ")
     };
     let required = Feature::TimerVersions.level().0;
     let (commands, reason) = if level < required {

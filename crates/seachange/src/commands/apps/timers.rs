@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::Admin;
-use client::wire::{ApplicationUsage, Code, TimerKeys, TimersParameters};
+use client::wire::{ApplicationUsage, Code, Rows, TimerKeys, TimersParameters};
 use environment::Environment;
 use machine::TimerAction;
 use machine::limits::TIMER_RETRY_BATCH_MAX;
@@ -67,21 +67,24 @@ impl Command {
 impl ListArguments {
     async fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(environment)?;
-        let mut parameters = TimersParameters::default();
-        loop {
-            let page = admin.failed_timers(&self.app, &parameters).await.map_err(explain)?;
-            for row in &page.rows {
-                if self.cluster.json {
-                    output::json(row)?;
-                } else {
-                    output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))?;
-                }
-            }
-            if page.next.is_none() {
-                return Ok(());
-            }
-            parameters.cursor = page.next;
+        let page = async |parameters: &TimersParameters| admin.failed_timers(&self.app, parameters).await;
+        print_all(self.cluster.json, page).await
+    }
+}
+
+/// Prints a list of timers, which `page` reads one page at a time.
+pub(super) async fn print_all(
+    json: bool,
+    page: impl AsyncFn(&TimersParameters) -> Result<Rows, client::Error>,
+) -> anyhow::Result<()> {
+    let mut parameters = TimersParameters::default();
+    loop {
+        let page = page(&parameters).await?;
+        page.rows.iter().try_for_each(|row| output::row(json, row))?;
+        if page.next.is_none() {
+            return Ok(());
         }
+        parameters.cursor = page.next;
     }
 }
 
@@ -95,7 +98,7 @@ impl Selection {
                 }
                 1
             }
-            None => self.send_all(&admin, action).await.map_err(explain)?,
+            None => self.send_all(&admin, action).await?,
         };
         if self.cluster.json {
             let result = serde_json::json!({"application": self.app, "action": action.name(), "timers": count});
@@ -163,16 +166,15 @@ pub(super) fn describe_pending(usage: &ApplicationUsage) -> String {
         return String::new();
     }
     let bound = if usage.timers_truncated { "at least " } else { "" };
-    let mut rows = vec![["command", "version", "pending timers"].map(str::to_owned).to_vec()];
-    for timers in &usage.timers {
+    let rows = usage.timers.iter().map(|timers| {
         let pending = format!("{bound}{}", output::grouped(timers.pending));
-        rows.push(vec![timers.command.clone(), timers.version.to_string(), pending]);
-    }
-    format!("\n\n{}", output::columns(&rows))
+        [timers.command.clone(), timers.version.to_string(), pending]
+    });
+    format!("\n\n{}", output::table(["command", "version", "pending timers"], rows))
 }
 
 /// Returns the commands that only timers can run in one version of an application.
 pub(super) async fn internal_commands(admin: &Admin, app: &str, version: u32) -> anyhow::Result<BTreeSet<String>> {
-    let mut all = admin.internal_commands(app).await.map_err(explain)?;
+    let mut all = admin.internal_commands(app).await?;
     Ok(all.versions.remove(&version).unwrap_or_default())
 }

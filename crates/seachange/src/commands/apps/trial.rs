@@ -8,7 +8,7 @@ use machine::RehearsalPlan;
 use super::change::describe_rehearsal;
 use super::change_progress::{OutputMode, Watch};
 use super::package::{Package, PlanOptions};
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
@@ -50,7 +50,7 @@ pub(super) async fn run(
     let reason = Some("it was only to be rehearsed".to_owned());
     let aborted = admin.abort(id, reason).await;
     let change = seen?;
-    aborted.map_err(explain)?;
+    aborted?;
     let Some(rehearsal) = &change.rehearsal else {
         return Err(CliError::failed(format!("change {id} was not rehearsed"), "").into());
     };
@@ -59,15 +59,11 @@ pub(super) async fn run(
     } else {
         describe_rehearsal(rehearsal).iter().try_for_each(output::line)?
     }
-    match rehearsal.differed {
-        0 => Ok(()),
-        differed => {
-            let what = format!(
-                "{} commands had different results; the version was not activated",
-                output::grouped(differed)
-            );
-            let remedy = "Declare intended differences with --expect-difference.";
-            Err(CliError::new(Exit::Warnings, what, remedy).into())
-        }
+    if rehearsal.differed == 0 {
+        return Ok(());
     }
+    let differed = output::grouped(rehearsal.differed);
+    let what = format!("{differed} commands had different results; the version was not activated");
+    let remedy = "Declare intended differences with --expect-difference.";
+    Err(CliError::new(Exit::Warnings, what, remedy).into())
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::health;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
@@ -51,7 +51,7 @@ impl Arguments {
     /// Fails if no node responds, or if a node needs attention.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let (admin, seconds) = (self.cluster.admin(&environment)?, self.interval.into());
-        let first = admin.status().await.map_err(explain)?;
+        let first = admin.status().await?;
         let report = match health::from_node(&admin, &first, Some(seconds)).await {
             Some(report) if health::is_confirmed(&report, &first, &environment).await => report,
             from_node => {
@@ -61,10 +61,8 @@ impl Arguments {
             }
         };
         let nodes = &report.metrics;
-        let findings: Vec<Diagnosis> = nodes
-            .iter()
-            .filter_map(|node| diagnose(node, &report.findings))
-            .collect();
+        let diagnose = |node| diagnose(node, &report.findings);
+        let findings: Vec<Diagnosis> = nodes.iter().filter_map(diagnose).collect();
         let remarks = notices(&report, &findings);
         if self.cluster.json {
             let remarks: Vec<String> = missing_leader(&report).into_iter().chain(remarks).collect();
@@ -140,7 +138,7 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
         "disk free",
         "memory",
     ];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     let shown = |times: Option<Latency>, part: fn(&Latency) -> f64| {
         let mark = |times: &Latency| if times.since_start { "*" } else { "" };
         let text = |times: Latency| format!("{}{}", time(part(&times)), mark(&times));
@@ -155,7 +153,7 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
             (true, true) => "leader",
             (true, false) => "follower",
         };
-        rows.push(vec![
+        rows.push([
             node.node.to_string(),
             node.name.clone(),
             role.to_owned(),
@@ -180,7 +178,7 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
         [] => "No problems found: no node exceeds a threshold.".to_owned(),
         [..] => summary.join("\n"),
     };
-    let table = output::columns(&rows);
+    let table = output::table(heading, rows);
     let note = if table.contains('*') {
         "* measured since the node started, because there was no such activity between the two samples\n"
     } else {

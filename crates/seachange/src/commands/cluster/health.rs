@@ -52,22 +52,10 @@ fn is_conclusive(report: &HealthReport) -> bool {
 /// If this machine reaches other members but not the reporting node, that node's advertised address is at fault, which
 /// only the `direct` report shows. If it reaches no member, it is probably outside the cluster's network.
 pub(super) fn more_complete(from_node: Option<HealthReport>, direct: HealthReport) -> HealthReport {
-    let ids = |report: &HealthReport| {
-        report
-            .overview
-            .members
-            .iter()
-            .map(|it| it.node)
-            .collect::<BTreeSet<_>>()
-    };
+    let ids = |report: &HealthReport| BTreeSet::from_iter(report.overview.members.iter().map(|it| it.node));
     let reachable = |report: &HealthReport| report.overview.members.iter().filter(|it| it.reachable).count();
-    let is_missed = |node| {
-        direct
-            .overview
-            .members
-            .iter()
-            .any(|it| it.node == node && !it.reachable)
-    };
+    let members = &direct.overview.members;
+    let is_missed = |node| members.iter().any(|it| it.node == node && !it.reachable);
     let better = from_node
         .filter(|report| ids(report) == ids(&direct) && reachable(report) > reachable(&direct))
         .filter(|report| reachable(&direct) == 0 || !is_missed(report.node));
@@ -105,12 +93,10 @@ pub(super) async fn observe(
 /// Formats a finding as one clause. The remedy is omitted if the cause quotes an error message that already includes a
 /// remedy.
 pub(super) fn summary(finding: &HealthFinding) -> String {
-    use HealthCode::{ChangeBlocked, DiskFull, IntegrityProblem, MemberNotReady, MemberParked, MemberUnreachable};
-    match finding.code {
-        MemberUnreachable | MemberParked | MemberNotReady | DiskFull | IntegrityProblem | ChangeBlocked => {
-            finding.cause.clone()
-        }
-        _ => format!("{}: {}", finding.cause, finding.remedy),
+    if health::cause_includes_remedy(finding.code) {
+        finding.cause.clone()
+    } else {
+        format!("{}: {}", finding.cause, finding.remedy)
     }
 }
 
@@ -144,11 +130,8 @@ pub(super) mod tests {
             });
             serde_json::from_value(status).unwrap()
         };
-        let observed = [1, 2, 3].map(|node| MemberObservation {
-            status: Ok(status(node)),
-            readiness: serde_json::from_value(json!({"ok": true})).unwrap(),
-            metrics: None,
-        });
+        let observed = [1, 2, 3]
+            .map(|node| MemberObservation::new(status(node), serde_json::from_value(json!({"ok": true})).unwrap()));
         let mut observations = Observations::new(status(1), observed.to_vec());
         change(&mut observations);
         health::evaluate(&observations)

@@ -4,7 +4,7 @@
 use client::wire::{LevelInfo, RaiseRequest};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// The subcommands of `level`.
@@ -12,42 +12,31 @@ use crate::cli::output;
 pub enum Command {
     /// Show the level, the highest level that each node supports, and what blocks the next level
     #[command(after_help = "Example:\n  seachange level show")]
-    Show(Arguments),
+    Show(ClusterFlags),
     /// Raise the level by one, permanently: binaries that do not support the new level can no longer start
     #[command(after_help = RAISE_HELP)]
-    Raise(RaiseArguments),
+    Raise {
+        /// Check whether the level can be raised, without raising it
+        #[arg(long)]
+        dry_run: bool,
+        /// Proceed without a member that is down, which will need a newer binary when it returns; can be repeated
+        #[arg(long, value_name = "NODE")]
+        without: Vec<String>,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Hold the current level, so that every node can be rolled back to its old binary
     #[command(after_help = "Example:\n  seachange level hold")]
-    Hold(Arguments),
+    Hold(ClusterFlags),
     /// Release the hold; the level then rises automatically ten minutes after the last node is upgraded
     #[command(after_help = "Example:\n  seachange level release")]
-    Release(Arguments),
+    Release(ClusterFlags),
 }
 
 const RAISE_HELP: &str = "\
 Examples:
   seachange level raise --dry-run
   seachange level raise --without c";
-
-/// Flags of `level show`, `hold` and `release`.
-#[derive(Debug, clap::Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `level raise`.
-#[derive(Debug, clap::Args)]
-pub struct RaiseArguments {
-    /// Check whether the level can be raised, without raising it
-    #[arg(long)]
-    pub dry_run: bool,
-    /// Proceed without a member that is down, which will need a newer binary when it returns; can be repeated
-    #[arg(long, value_name = "NODE")]
-    pub without: Vec<String>,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
 
 impl Command {
     /// Runs the subcommand.
@@ -56,50 +45,35 @@ impl Command {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::Show(arguments) => show(&arguments.cluster, &environment).await,
-            Command::Raise(arguments) => raise(arguments, &environment).await,
-            Command::Hold(Arguments { cluster }) => {
-                let decided = cluster.admin(&environment)?.hold_level().await.map_err(explain)?;
-                if cluster.json {
-                    output::json(&decided)
-                } else {
-                    output::line(format!(
-                        "level {} is held: release it with seachange level release",
-                        decided.level
-                    ))
-                }
+            Command::Show(cluster) => {
+                let level = cluster.admin(&environment)?.level().await?;
+                cluster.print(&level, describe(&level))
             }
-            Command::Release(Arguments { cluster }) => {
-                let decided = cluster.admin(&environment)?.release_level().await.map_err(explain)?;
-                if cluster.json {
-                    output::json(&decided)
-                } else {
-                    output::line("the level is no longer held")
-                }
+            Command::Raise {
+                dry_run,
+                without,
+                cluster,
+            } => raise(RaiseRequest { without, dry_run }, &cluster, &environment).await,
+            Command::Hold(cluster) => {
+                let decided = cluster.admin(&environment)?.hold_level().await?;
+                let text = format!(
+                    "level {} is held: release it with seachange level release",
+                    decided.level
+                );
+                cluster.print(&decided, text)
+            }
+            Command::Release(cluster) => {
+                let decided = cluster.admin(&environment)?.release_level().await?;
+                cluster.print(&decided, "the level is no longer held")
             }
         }
     }
 }
 
-async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let level = cluster.admin(environment)?.level().await.map_err(explain)?;
-    if cluster.json {
-        output::json(&level)
-    } else {
-        output::line(describe(&level))
-    }
-}
-
-async fn raise(arguments: RaiseArguments, environment: &Environment) -> anyhow::Result<()> {
-    let RaiseArguments {
-        dry_run,
-        without,
-        cluster,
-    } = arguments;
-    let request = RaiseRequest { without, dry_run };
+async fn raise(request: RaiseRequest, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let decided = admin.raise_level(&request).await.map_err(explain)?;
-    match (cluster.json, dry_run) {
+    let decided = admin.raise_level(&request).await?;
+    match (cluster.json, request.dry_run) {
         (true, _) => output::json(&decided),
         (false, true) => output::line(format!(
             "level {} would apply from the next entry on, and binaries that do not support it could no longer \
@@ -129,13 +103,9 @@ fn describe(info: &LevelInfo) -> String {
         format!("  raised from {} to {} by entry {index}", raised.from, raised.to)
     });
     lines.extend(raised);
-    let heading = ["node", "binary", "supports levels up to"].map(str::to_owned).to_vec();
-    let nodes = info
-        .nodes
-        .iter()
-        .map(|node| vec![node.name.clone(), node.binary.clone(), node.knows.to_string()]);
-    let rows: Vec<Vec<String>> = std::iter::once(heading).chain(nodes).collect();
-    let table = output::columns(&rows);
+    let nodes = info.nodes.iter();
+    let rows = nodes.map(|node| [node.name.clone(), node.binary.clone(), node.knows.to_string()]);
+    let table = output::table(["node", "binary", "supports levels up to"], rows);
     lines.push(String::new());
     lines.extend(table.lines().map(str::to_owned));
     lines.push(String::new());

@@ -1,10 +1,9 @@
 //! `seachange settings`: manages cluster-wide settings.
 
-use client::wire::SettingRecord;
 use environment::Environment;
 use machine::Setting;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{output, quantity};
 
@@ -13,42 +12,27 @@ use crate::cli::{output, quantity};
 pub enum Command {
     /// List the cluster-wide settings and their values
     #[command(after_help = "Example:\n  seachange settings list")]
-    List(ListArguments),
+    List(ClusterFlags),
     /// Set a value for all nodes, overriding their flags
     #[command(
         after_help = "Examples:\n  seachange settings set stream-retain-hours 30d\n  seachange settings set snapshot-log-bytes 1GiB"
     )]
-    Set(SetArguments),
+    Set {
+        /// Name of the setting
+        name: String,
+        /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m
+        value: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Clear a cluster-wide value, so that each node uses its own flag again
     #[command(after_help = "Example:\n  seachange settings unset stream-retain-hours")]
-    Unset(UnsetArguments),
-}
-
-/// Flags of `settings list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `settings set`.
-#[derive(Debug, clap::Args)]
-pub struct SetArguments {
-    /// Name of the setting
-    pub name: String,
-    /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m
-    pub value: String,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `settings unset`.
-#[derive(Debug, clap::Args)]
-pub struct UnsetArguments {
-    /// Name of the setting
-    pub name: String,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
+    Unset {
+        /// Name of the setting
+        name: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
 }
 
 impl Command {
@@ -58,15 +42,13 @@ impl Command {
     /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
-            Command::Set(SetArguments { name, value, cluster }) => {
+            Command::List(cluster) => list(&cluster, &environment).await,
+            Command::Set { name, value, cluster } => {
                 let name = canonical_name(&name)?;
-                let value = parse_value(name, &value).map_err(|reason| CliError::usage(reason, ""))?;
+                let value = parse_value(name, &value)?;
                 change(&cluster, &environment, name, Some(value)).await
             }
-            Command::Unset(UnsetArguments { name, cluster }) => {
-                change(&cluster, &environment, canonical_name(&name)?, None).await
-            }
+            Command::Unset { name, cluster } => change(&cluster, &environment, canonical_name(&name)?, None).await,
         }
     }
 }
@@ -84,13 +66,17 @@ fn canonical_name(name: &str) -> Result<&'static str, CliError> {
 }
 
 /// Parses a value in the unit that ends the setting's name, like the flag of the same name.
-fn parse_value(name: &str, value: &str) -> Result<u64, String> {
-    match name.rsplit('-').next() {
+fn parse_value(name: &str, value: &str) -> Result<u64, CliError> {
+    let parsed = match name.rsplit('-').next() {
         Some("bytes") => quantity::bytes(value),
         Some("hours") => quantity::hours(value),
         Some("seconds") => quantity::seconds(value),
-        Some(_) | None => value.parse().map_err(|_| format!("{value:?} is not a number")),
-    }
+        Some(_) | None => {
+            let invalid = |_| CliError::usage(format!("{value:?} is not a number"), "");
+            return value.parse().map_err(invalid);
+        }
+    };
+    parsed.map_err(|error| CliError::usage(error.to_string(), ""))
 }
 
 /// Describes what applies while a setting has no cluster-wide value.
@@ -108,19 +94,13 @@ fn effect_if_unset(name: &str) -> &'static str {
 }
 
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let list = cluster.admin(environment)?.settings().await.map_err(explain)?;
-    if cluster.json {
-        return output::json(&list);
-    }
-    let heading = ["setting", "cluster-wide value"].map(str::to_owned).to_vec();
-    let row = |setting: &SettingRecord| {
-        let value = setting
-            .value
-            .map_or_else(|| effect_if_unset(&setting.name).to_owned(), |value| value.to_string());
-        vec![setting.name.clone(), value]
-    };
-    let rows: Vec<_> = std::iter::once(heading).chain(list.settings.iter().map(row)).collect();
-    output::line(output::columns(&rows))
+    let list = cluster.admin(environment)?.settings().await?;
+    let rows = list.settings.iter().map(|setting| {
+        let value = setting.value.map(|value| value.to_string());
+        let value = value.unwrap_or_else(|| effect_if_unset(&setting.name).to_owned());
+        [setting.name.clone(), value]
+    });
+    cluster.print(&list, output::table(["setting", "cluster-wide value"], rows))
 }
 
 async fn change(
@@ -130,7 +110,7 @@ async fn change(
     value: Option<u64>,
 ) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let changed = admin.change_setting(name, value).await.map_err(explain)?;
+    let changed = admin.change_setting(name, value).await?;
     match (cluster.json, value) {
         (true, _) => output::json(&changed),
         (false, Some(value)) => output::line(format!("{name} is {value} on every node")),

@@ -3,7 +3,7 @@
 use client::wire::QueryOutcome;
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::commands::tables::get::Freshness;
@@ -36,7 +36,7 @@ impl Arguments {
         let admin = self.cluster.admin(&environment)?;
         let consistency = self.freshness.consistency();
         let request = admin.query(&self.app, &self.query, self.payload.into_bytes(), consistency);
-        let reply = request.await.map_err(explain)?;
+        let reply = request.await?;
         if self.cluster.json {
             output::json(&reply)?;
         } else if reply.outcome == QueryOutcome::Answered {

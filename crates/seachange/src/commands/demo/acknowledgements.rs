@@ -25,43 +25,28 @@ impl Acknowledgements {
         self.0.lock().push(now);
     }
 
-    /// Returns the total number of acknowledgements.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.0.lock().len()
-    }
-
     /// Returns the number of acknowledgements in a window.
     #[must_use]
     pub fn count_in(&self, window: Window) -> usize {
-        let moments = self.0.lock();
-        moments
-            .iter()
-            .filter(|at| (window.from..=window.to).contains(*at))
-            .count()
+        self.inside(window).len()
     }
 
     /// Returns the longest interval without an acknowledgement within the window. Acknowledgements outside the window
     /// are ignored, so an empty window returns its full length.
     #[must_use]
     pub fn longest_gap(&self, window: Window) -> Duration {
-        let mut inside: Vec<Instant> = {
-            let moments = self.0.lock();
-            moments
-                .iter()
-                .copied()
-                .filter(|at| (window.from..=window.to).contains(at))
-                .collect()
-        };
+        let mut inside = self.inside(window);
         // Clients record their times independently, so the times may be out of order.
         inside.sort_unstable();
         inside.insert(0, window.from);
         inside.push(window.to);
-        inside
-            .windows(2)
-            .map(|pair| pair[1] - pair[0])
-            .max()
-            .unwrap_or_default()
+        let gaps = inside.windows(2).map(|pair| pair[1] - pair[0]);
+        gaps.max().unwrap_or_default()
+    }
+
+    fn inside(&self, window: Window) -> Vec<Instant> {
+        let is_inside = |at: &Instant| (window.from..=window.to).contains(at);
+        self.0.lock().iter().copied().filter(is_inside).collect()
     }
 }
 

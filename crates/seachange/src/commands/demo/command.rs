@@ -63,28 +63,27 @@ impl Arguments {
     /// Fails if the demo cannot run, or if it finds a problem.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let length = Duration::from_secs(self.seconds.into());
+        let (accounts, resources) = (self.accounts, self.resources);
+        let plan = tables::Plan {
+            length,
+            clients: self.clients.into(),
+            resources,
+            rows_per_second: self.rows_per_second,
+        };
         match self.scene {
             Scene::Versions => {
-                let accounts = self.accounts;
-                let (report, cluster) =
-                    unless_interrupted(demo::run(demo::Plan { length, accounts }, &environment)).await?;
-                self.end(&report, report.table(), report.problems(), [cluster].into())
+                let plan = demo::Plan { length, accounts };
+                let (report, cluster) = unless_interrupted(demo::run(plan, &environment)).await?;
+                self.end(&report, report.table(), report.problems(), vec![cluster])
                     .await
             }
-            Scene::Tables | Scene::SideBySide => {
-                let plan = tables::Plan {
-                    length,
-                    clients: self.clients.into(),
-                    resources: self.resources,
-                    rows_per_second: self.rows_per_second,
-                };
-                let (report, clusters) = match self.scene {
-                    Scene::SideBySide => unless_interrupted(side_by_side::run(plan, &environment)).await?,
-                    _ => {
-                        let (report, cluster) = unless_interrupted(tables::run(plan, &environment)).await?;
-                        (report, vec![cluster])
-                    }
-                };
+            Scene::Tables => {
+                let (report, cluster) = unless_interrupted(tables::run(plan, &environment)).await?;
+                self.end(&report, report.table(), report.problems(), vec![cluster])
+                    .await
+            }
+            Scene::SideBySide => {
+                let (report, clusters) = unless_interrupted(side_by_side::run(plan, &environment)).await?;
                 self.end(&report, report.table(), report.problems(), clusters).await
             }
         }
@@ -97,11 +96,7 @@ impl Arguments {
         problems: Vec<String>,
         clusters: Vec<LocalCluster>,
     ) -> anyhow::Result<()> {
-        if self.json {
-            output::json(report)?;
-        } else {
-            output::line(format!("\n{table}"))?;
-        }
+        output::json_or_line(self.json, report, format!("\n{table}"))?;
         if self.keep {
             print_addresses(&clusters, self.scene);
             interrupted().await?;
@@ -124,11 +119,8 @@ fn print_addresses(clusters: &[LocalCluster], scene: Scene) {
         let pid = node.pid().map_or_else(|| "-".into(), |pid| pid.to_string());
         output::progress(format!("  node {}: HTTP {}, process {pid}", node.name(), node.http()));
     }
-    let at = clusters
-        .first()
-        .map(LocalCluster::addresses)
-        .unwrap_or_default()
-        .join(",");
+    let addresses = clusters.first().map(LocalCluster::addresses);
+    let at = addresses.unwrap_or_default().join(",");
     output::progress(format!("\nTry, in another terminal:\n  export SEACHANGE_AT={at}"));
     output::progress(match scene {
         Scene::Versions => {

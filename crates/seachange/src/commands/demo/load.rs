@@ -1,41 +1,20 @@
-//! A load generator: clients that each send one command at a time until they are stopped.
+//! A load generator: clients that send commands until they are stopped, and measurements of what they observed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use client::Client;
 use client::wire::CommandOutcome;
-use environment::Environment;
 use environment::channel::oneshot;
+use environment::{Environment, Instant};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use serde::Serialize;
 
-use super::acknowledgements::Acknowledgements;
+use super::acknowledgements::{Acknowledgements, Window};
 use crate::cli::connection::client_at;
-
-/// A generator of the commands that one client sends.
-pub trait Script: Send + 'static {
-    /// The record that is retained for each command.
-    type Sent: Send + 'static;
-    /// The application that receives the commands.
-    const APPLICATION: &'static str;
-
-    /// Generates the command with the given number.
-    fn next(&mut self, number: usize) -> NextCommand<Self::Sent>;
-
-    /// Stores a command's outcome in its record.
-    fn record_outcome(sent: &mut Self::Sent, end: End);
-}
-
-/// A command to send.
-pub struct NextCommand<S> {
-    /// The record to retain for the command.
-    pub sent: S,
-    /// The command's name.
-    pub command: &'static str,
-    /// The serialized payload.
-    pub payload: serde_json::Result<Vec<u8>>,
-}
+use crate::cli::output::per_second;
 
 /// The outcome of a command, as seen by its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,69 +33,116 @@ pub enum End {
     },
 }
 
-/// A running load.
-pub struct Load<S: Script> {
-    clients: Vec<Arc<Client>>,
-    ends: Vec<oneshot::Receiver<Vec<S::Sent>>>,
+/// A running load. Each client returns a `T` when it stops.
+pub struct Load<T> {
+    environment: Environment,
+    clients: Vec<Client>,
+    ends: Vec<oneshot::Receiver<T>>,
     shared: Arc<Shared>,
 }
 
+#[derive(Default)]
 struct Shared {
     stop: AtomicBool,
     failed: AtomicU64,
     acknowledged: Acknowledgements,
 }
 
-/// Cumulative counts of client errors and automatic retries.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+/// A point in time, with the clients' cumulative counts at that time.
+#[derive(Debug, Clone, Copy)]
+pub struct Mark {
+    pub at: Instant,
     /// Number of errors returned to callers.
-    pub failed: u64,
+    failed: u64,
     /// Number of automatic retries.
     pub retried: u64,
 }
 
-/// The commands that a load sent, and the times of their acknowledgements.
+/// The period between two marks.
+#[derive(Debug, Clone, Copy)]
+pub struct Phase {
+    pub from: Mark,
+    pub to: Mark,
+}
+
+impl Phase {
+    pub fn between(from: Mark, to: Mark) -> Phase {
+        Phase { from, to }
+    }
+
+    pub fn length(self) -> Duration {
+        self.to.at - self.from.at
+    }
+
+    fn window(self) -> Window {
+        let (from, to) = (self.from.at, self.to.at);
+        Window { from, to }
+    }
+}
+
+/// The disruption that the clients observed during a phase.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct Impact {
+    /// Longest interval without an acknowledgement, in milliseconds, rounded to one decimal place.
+    pub gap_ms: f64,
+    /// Number of errors returned to callers.
+    pub failed: u64,
+    /// Number of automatic retries by the clients.
+    pub retried: u64,
+}
+
+/// The results of a load that has stopped.
 pub struct Sent<T> {
-    /// Each client's commands, in the order sent.
-    pub by_client: Vec<Vec<T>>,
+    pub by_client: Vec<T>,
     shared: Arc<Shared>,
 }
 
 impl<T> Sent<T> {
-    /// Returns the times of all acknowledgements.
-    pub fn acknowledged(&self) -> &Acknowledgements {
-        &self.shared.acknowledged
+    /// Returns the number of acknowledgements in a phase.
+    pub fn acknowledged(&self, phase: Phase) -> u64 {
+        self.shared.acknowledged.count_in(phase.window()) as u64
+    }
+
+    /// Returns the rate of acknowledgements in a phase.
+    pub fn per_second(&self, phase: Phase) -> u64 {
+        per_second(self.acknowledged(phase), phase.length())
+    }
+
+    pub fn impact(&self, phase: Phase) -> Impact {
+        let gap = self.shared.acknowledged.longest_gap(phase.window());
+        Impact {
+            gap_ms: (gap.as_secs_f64() * 10_000.0).round() / 10.0,
+            failed: phase.to.failed - phase.from.failed,
+            retried: phase.to.retried - phase.from.retried,
+        }
     }
 }
 
-impl<S: Script> Load<S> {
-    /// Starts one client per script, each with its own session and connection.
-    pub fn start(
-        scripts: impl IntoIterator<Item = S>,
+impl<T: Default + Send + 'static> Load<T> {
+    /// Starts `count` clients, each with its own session and connection. `run` must finish once its sender is stopped.
+    pub fn start<F: Future<Output = T> + Send + 'static>(
+        count: usize,
         addresses: &[String],
         environment: &Environment,
-    ) -> anyhow::Result<Load<S>> {
-        let shared = Arc::new(Shared {
-            stop: AtomicBool::new(false),
-            failed: AtomicU64::new(0),
-            acknowledged: Acknowledgements::default(),
-        });
+        run: impl Fn(Sender) -> F,
+    ) -> anyhow::Result<Load<T>> {
         let mut load = Load {
+            environment: environment.clone(),
             clients: Vec::new(),
             ends: Vec::new(),
-            shared: shared.clone(),
+            shared: Arc::default(),
         };
-        for script in scripts {
-            let client = Arc::new(client_at(addresses, environment)?);
+        for number in 0..count {
+            let client = client_at(addresses, environment)?;
             let (done, end) = oneshot::channel();
-            let sender = Sender {
+            let running = run(Sender {
+                number,
                 client: client.clone(),
-                shared: shared.clone(),
                 environment: environment.clone(),
-            };
+                shared: load.shared.clone(),
+            });
             environment.spawn("commands", async move {
-                let _ = done.send(sender.run(script).await);
+                let _ = done.send(running.await);
             });
             load.clients.push(client);
             load.ends.push(end);
@@ -124,16 +150,22 @@ impl<S: Script> Load<S> {
         Ok(load)
     }
 
-    /// Returns the number of errors and retries so far.
-    pub fn counts(&self) -> Counts {
-        Counts {
+    /// Returns a mark for the current time.
+    pub fn mark(&self) -> Mark {
+        Mark {
+            at: self.environment.clock.now(),
             failed: self.shared.failed.load(Ordering::Relaxed),
             retried: self.clients.iter().map(|client| client.counts().retries).sum(),
         }
     }
 
-    /// Stops the load after each client has finished its current command.
-    pub async fn stop(self) -> Sent<S::Sent> {
+    /// Returns the phase from `from` until now.
+    pub fn since(&self, from: Mark) -> Phase {
+        Phase::between(from, self.mark())
+    }
+
+    /// Stops the load after each client has finished its commands in flight.
+    pub async fn stop(self) -> Sent<T> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut by_client = Vec::with_capacity(self.ends.len());
         for end in self.ends {
@@ -146,42 +178,43 @@ impl<S: Script> Load<S> {
     }
 }
 
-struct Sender {
-    client: Arc<Client>,
+/// One client of a load.
+pub struct Sender {
+    /// The client's position in the load, counted from 0.
+    pub number: usize,
+    pub client: Client,
+    pub environment: Environment,
     shared: Arc<Shared>,
-    environment: Environment,
 }
 
 impl Sender {
-    async fn run<S: Script>(self, mut script: S) -> Vec<S::Sent> {
-        let mut all = Vec::new();
-        while !self.shared.stop.load(Ordering::Relaxed) {
-            let NextCommand {
-                mut sent,
-                command,
-                payload,
-            } = script.next(all.len());
-            let end = match payload {
-                Ok(payload) => self.send(S::APPLICATION, command, payload).await,
-                Err(_) => End::Failed { unknown: false },
-            };
-            S::record_outcome(&mut sent, end);
-            all.push(sent);
-        }
-        all
+    pub fn is_stopped(&self) -> bool {
+        self.shared.stop.load(Ordering::Relaxed)
     }
 
-    async fn send(&self, application: &str, command: &str, payload: Vec<u8>) -> End {
+    pub fn record_acknowledgement(&self, now: Instant) {
+        self.shared.acknowledged.record(now);
+    }
+
+    pub fn record_failures(&self, count: u64) {
+        self.shared.failed.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Sends one command with a JSON payload, and records its outcome.
+    pub async fn send(&self, application: &str, command: &str, payload: &impl Serialize) -> End {
+        let Ok(payload) = serde_json::to_vec(payload) else {
+            return End::Failed { unknown: false };
+        };
         match self.client.submit(application, command, 1, payload).await {
             Ok(reply) => {
-                self.shared.acknowledged.record(self.environment.clock.now());
+                self.record_acknowledgement(self.environment.clock.now());
                 match reply.outcome {
                     CommandOutcome::Applied => End::Acknowledged { index: reply.index },
                     CommandOutcome::Refused => End::Refused,
                 }
             }
             Err(error) => {
-                self.shared.failed.fetch_add(1, Ordering::Relaxed);
+                self.record_failures(1);
                 End::Failed {
                     unknown: error.is_outcome_unknown(),
                 }

@@ -19,7 +19,7 @@ use client::Admin;
 use client::wire::{ChangeRecord, Consistency, Row, RowsParameters};
 use environment::Environment;
 
-use crate::cli::connection::explain;
+use crate::cli::connection::admin_at;
 use crate::cli::output;
 use crate::commands::apps::change_progress::{OutputMode, Watch};
 pub use command::{Arguments, Scene};
@@ -70,10 +70,8 @@ async fn follow(
 /// Kills the leader, restarts it, and waits until it has caught up.
 async fn kill_leader(cluster: &mut LocalCluster, environment: &Environment) -> anyhow::Result<()> {
     let leader = cluster.leader().await?;
-    output::progress(format!(
-        "killing the leader, node {}, with SIGKILL",
-        cluster.nodes()[leader].name()
-    ));
+    let name = cluster.nodes()[leader].name();
+    output::progress(format!("killing the leader, node {name}, with SIGKILL"));
     cluster.kill(leader)?;
     environment.sleep(DOWN).await;
     output::progress("restarting the node");
@@ -86,12 +84,8 @@ async fn kill_leader(cluster: &mut LocalCluster, environment: &Environment) -> a
 /// Waits until the restarted node has applied everything that was committed when it came up.
 async fn wait_for_catch_up(cluster: &LocalCluster, node: usize, environment: &Environment) -> anyhow::Result<()> {
     let statuses = cluster.statuses().await;
-    let goal = statuses
-        .iter()
-        .flatten()
-        .map(|status| status.committed)
-        .max()
-        .unwrap_or(0);
+    let committed = statuses.iter().flatten().map(|status| status.committed);
+    let goal = committed.max().unwrap_or(0);
     let deadline = environment.clock.now() + CATCH_UP_MAX;
     loop {
         let statuses = cluster.statuses().await;
@@ -125,14 +119,26 @@ async fn each_row(
         ..RowsParameters::default()
     };
     loop {
-        let page = admin
-            .scan_rows(application, table, &parameters)
-            .await
-            .map_err(explain)?;
+        let page = admin.scan_rows(application, table, &parameters).await?;
         page.rows.iter().try_for_each(&mut take)?;
         if page.next.is_none() {
             return Ok(());
         }
         parameters.cursor = page.next;
     }
+}
+
+/// Waits until all nodes have applied the same index. Returns whether their digests are equal, and a client for the
+/// last node, from which to read the data that all nodes must have.
+async fn compare_nodes(cluster: &LocalCluster, environment: &Environment) -> anyhow::Result<(bool, Admin)> {
+    let statuses = cluster.wait_until_equal(0, CATCH_UP_MAX).await?;
+    let digests_equal = statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest);
+    let last = Vec::from_iter(cluster.addresses().pop());
+    Ok((digests_equal, admin_at(&last, environment)?))
+}
+
+/// Describes each check whose count of violations is not zero.
+fn failed_checks(counts: &[(u64, &str)]) -> Vec<String> {
+    let describe = |(count, what): &(u64, &str)| format!("{} {what}", output::grouped(*count));
+    counts.iter().filter(|(count, _)| *count > 0).map(describe).collect()
 }

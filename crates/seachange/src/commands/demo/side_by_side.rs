@@ -5,17 +5,13 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{MigrationRecord, MigrationRequest, Stage, TakeoverRequest};
-use environment::{Environment, Instant};
+use environment::Environment;
 
-use super::load::{Counts, Load};
 use super::local_cluster::LocalCluster;
-use super::report::per_second;
-use super::resources;
-use super::tables::report::{MovedReport, Report};
-use super::tables::sets::Sets;
-use super::tables::{Phase, Plan, conclude, import};
-use super::{SETTLE, kill_leader, start, switched};
-use crate::cli::connection::{admin_at, explain};
+use super::tables::report::Report;
+use super::tables::{Plan, Scenario, import};
+use super::{SETTLE, kill_leader, resources, start, switched};
+use crate::cli::connection::admin_at;
 use crate::cli::output;
 use crate::commands::apps::package::PlanOptions;
 
@@ -27,25 +23,15 @@ const POLL: Duration = Duration::from_millis(20);
 /// # Errors
 /// The scenario could not be completed. Failed checks are not errors, and are listed in the report.
 pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, Vec<LocalCluster>)> {
-    let old = Side::start(environment).await?;
-    let new = Side::start(environment).await?;
+    let mut old = Side::start(environment).await?;
+    let mut new = Side::start(environment).await?;
     let count = output::grouped(plan.resources.into());
     output::progress(format!("importing {count} resources into the first cluster"));
     import(plan.resources, &old.cluster.addresses(), environment).await?;
 
-    output::progress(format!("setting properties from {} clients", plan.clients));
-    let scripts = (0..plan.clients).map(|client| Sets::new(client, plan.resources));
-    let load = Load::start(scripts, &old.cluster.addresses(), environment)?;
-    let mut scene = Scenario {
-        environment,
-        from: (environment.clock.now(), load.counts()),
-        load,
-        phases: Vec::new(),
-    };
-    let (mut old, mut new) = (old, new);
-    let copied = scene.play(&plan, &mut old, &mut new).await?;
-    let Scenario { load, phases, .. } = scene;
-    let report = conclude(&plan, load, &phases, vec![copied], &new.cluster, environment).await?;
+    let mut scene = Scenario::start(plan, &old.cluster.addresses(), environment)?;
+    play(&mut scene, &plan, &mut old, &mut new, environment).await?;
+    let report = scene.conclude(&new.cluster).await?;
     Ok((report, vec![new.cluster, old.cluster]))
 }
 
@@ -66,7 +52,7 @@ impl Side {
 
     /// Returns the migrations into this cluster that are in progress.
     async fn incoming_migrations(&self) -> anyhow::Result<Vec<MigrationRecord>> {
-        let all = self.admin.migrations().await.map_err(explain)?.migrations;
+        let all = self.admin.migrations().await?.migrations;
         Ok(all.into_iter().filter(|one| !one.stage.is_final()).collect())
     }
 
@@ -89,9 +75,9 @@ impl Side {
             from: other.cluster.addresses(),
             ..TakeoverRequest::default()
         };
-        let id = self.admin.take_over(&request).await.map_err(explain)?.change;
+        let id = self.admin.take_over(&request).await?.change;
         loop {
-            let all = self.admin.takeovers().await.map_err(explain)?.takeovers;
+            let all = self.admin.takeovers().await?.takeovers;
             match all.into_iter().find(|one| one.id == id) {
                 Some(one) if one.stage == Stage::Switched => return Ok(()),
                 Some(one) if one.stage.is_final() => anyhow::bail!("the takeover failed: {}", one.last),
@@ -101,69 +87,54 @@ impl Side {
     }
 }
 
-struct Scenario<'e> {
-    environment: &'e Environment,
-    load: Load<Sets>,
-    /// The start time of the current phase, and the clients' error and retry counts at that time.
-    from: (Instant, Counts),
-    phases: Vec<Phase>,
-}
+async fn play(
+    scene: &mut Scenario<'_>,
+    plan: &Plan,
+    old: &mut Side,
+    new: &mut Side,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let quiet = plan.length.div_f64(3.0);
+    environment.sleep(quiet).await;
+    scene.end_phase("steady state");
 
-impl Scenario<'_> {
-    async fn play(&mut self, plan: &Plan, old: &mut Side, new: &mut Side) -> anyhow::Result<MovedReport> {
-        let (environment, quiet) = (self.environment, plan.length.div_f64(3.0));
-        environment.sleep(quiet).await;
-        self.end_phase("steady state");
+    output::progress("copying the resources to the second cluster");
+    let started = environment.clock.now();
+    let request = MigrationRequest {
+        from: old.cluster.addresses(),
+        application: "resources".to_owned(),
+        follow: true,
+        rows_per_second: plan.rows_per_second,
+        ..MigrationRequest::default()
+    };
+    new.admin.plan_migration(&request).await?;
+    let rows = new.wait_until_following(environment).await?;
+    scene.record_move(rows, environment.clock.now() - started);
+    scene.end_phase("rows are copied to the new cluster");
+    kill_leader(&mut new.cluster, environment).await?;
+    scene.end_phase("its leader is killed during replication");
 
-        output::progress("copying the resources to the second cluster");
-        let started = environment.clock.now();
-        let request = MigrationRequest {
-            from: old.cluster.addresses(),
-            application: "resources".to_owned(),
-            follow: true,
-            rows_per_second: plan.rows_per_second,
-            ..MigrationRequest::default()
-        };
-        new.admin.plan_migration(&request).await.map_err(explain)?;
-        let rows = new.wait_until_following(environment).await?;
-        let took = environment.clock.now() - started;
-        self.end_phase("rows are copied to the new cluster");
-        kill_leader(&mut new.cluster, environment).await?;
-        self.end_phase("its leader is killed during replication");
+    output::progress("the second cluster takes over");
+    new.take_over(old, environment).await?;
+    environment.sleep(SETTLE).await;
+    scene.end_phase("the new cluster takes over");
+    environment.sleep(quiet).await;
+    scene.end_phase("writes are replicated back to the old cluster");
+    kill_leader(&mut new.cluster, environment).await?;
+    scene.end_phase("its leader is killed during reverse replication");
 
-        output::progress("the second cluster takes over");
-        new.take_over(old, environment).await?;
-        environment.sleep(SETTLE).await;
-        self.end_phase("the new cluster takes over");
-        environment.sleep(quiet).await;
-        self.end_phase("writes are replicated back to the old cluster");
-        kill_leader(&mut new.cluster, environment).await?;
-        self.end_phase("its leader is killed during reverse replication");
+    output::progress("the first cluster takes over again");
+    old.take_over(new, environment).await?;
+    environment.sleep(SETTLE).await;
+    scene.end_phase("the old cluster takes over again");
+    kill_leader(&mut old.cluster, environment).await?;
+    scene.end_phase("its leader is killed after the takeover");
 
-        output::progress("the first cluster takes over again");
-        old.take_over(new, environment).await?;
-        environment.sleep(SETTLE).await;
-        self.end_phase("the old cluster takes over again");
-        kill_leader(&mut old.cluster, environment).await?;
-        self.end_phase("its leader is killed after the takeover");
-
-        output::progress("the second cluster takes over for the last time");
-        new.take_over(old, environment).await?;
-        environment.sleep(SETTLE).await;
-        self.end_phase("the new cluster takes over for the last time");
-        environment.sleep(quiet).await;
-        self.end_phase("steady state");
-        Ok(MovedReport {
-            rows,
-            seconds: took.as_secs_f64(),
-            per_second: per_second(rows, took),
-        })
-    }
-
-    /// Ends the current phase, labels it with `what`, and starts the next one.
-    fn end_phase(&mut self, what: &'static str) {
-        let to = (self.environment.clock.now(), self.load.counts());
-        let from = std::mem::replace(&mut self.from, to);
-        self.phases.push(Phase { what, from, to });
-    }
+    output::progress("the second cluster takes over for the last time");
+    new.take_over(old, environment).await?;
+    environment.sleep(SETTLE).await;
+    scene.end_phase("the new cluster takes over for the last time");
+    environment.sleep(quiet).await;
+    scene.end_phase("steady state");
+    Ok(())
 }

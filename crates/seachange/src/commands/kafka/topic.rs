@@ -1,9 +1,9 @@
 //! `seachange topic`: manages plain Kafka topics.
 
-use client::wire::{TopicChanged, TopicRequest};
+use client::wire::TopicRequest;
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// Commands of `topic`.
@@ -61,17 +61,6 @@ impl ConfigureArguments {
     }
 }
 
-impl TopicArguments {
-    fn print_result(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
-        let changed = changed.map_err(explain)?;
-        if self.cluster.json {
-            output::json(&changed)
-        } else {
-            output::line(format!("topic {} was {done} at index {}", self.topic, changed.index))
-        }
-    }
-}
-
 impl Command {
     /// Runs the command.
     ///
@@ -79,42 +68,34 @@ impl Command {
     /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = |named: &TopicArguments| named.cluster.admin(&environment);
-        match &self {
-            Command::List(cluster) => list(cluster, &environment).await,
-            Command::Create(arguments @ ConfigureArguments { named, .. }) => named.print_result(
-                "created",
-                admin(named)?.create_topic(&named.topic, &arguments.request()).await,
-            ),
-            Command::Alter(arguments @ ConfigureArguments { named, .. }) => named.print_result(
-                "changed",
-                admin(named)?.alter_topic(&named.topic, &arguments.request()).await,
-            ),
-            Command::Delete(named) => named.print_result("deleted", admin(named)?.delete_topic(&named.topic).await),
-        }
+        let (named, done, changed) = match &self {
+            Command::List(cluster) => return list(cluster, &environment).await,
+            Command::Create(arguments @ ConfigureArguments { named, .. }) => {
+                let created = admin(named)?.create_topic(&named.topic, &arguments.request()).await?;
+                (named, "created", created)
+            }
+            Command::Alter(arguments @ ConfigureArguments { named, .. }) => {
+                let changed = admin(named)?.alter_topic(&named.topic, &arguments.request()).await?;
+                (named, "changed", changed)
+            }
+            Command::Delete(named) => (named, "deleted", admin(named)?.delete_topic(&named.topic).await?),
+        };
+        let text = format!("topic {} was {done} at index {}", named.topic, changed.index);
+        named.cluster.print(&changed, text)
     }
 }
 
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let topics = cluster.admin(environment)?.topics().await.map_err(explain)?.topics;
-    if cluster.json {
-        return topics.iter().try_for_each(output::json);
-    }
-    if topics.is_empty() {
-        return output::line("There are no plain topics. Create one with: seachange topic create NAME");
-    }
-    let mut rows = vec![["topic", "partitions", "bytes", "configs"].map(str::to_owned).to_vec()];
-    rows.extend(topics.into_iter().map(|topic| {
-        let configs: Vec<String> = topic
-            .configs
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        vec![
-            topic.name,
+    let topics = cluster.admin(environment)?.topics().await?.topics;
+    let if_empty = "There are no plain topics. Create one with: seachange topic create NAME";
+    let heading = ["topic", "partitions", "bytes", "configs"];
+    cluster.print_list(&topics, if_empty, heading, |topic| {
+        let configs = topic.configs.iter().map(|(name, value)| format!("{name}={value}"));
+        [
+            topic.name.clone(),
             topic.partitions.len().to_string(),
             output::grouped(topic.bytes),
-            configs.join(" "),
+            configs.collect::<Vec<_>>().join(" "),
         ]
-    }));
-    output::line(output::columns(&rows))
+    })
 }

@@ -10,11 +10,7 @@ use crate::cli::output;
 /// # Errors
 /// Fails if the plan would be rejected, with the exit code of a rejected plan.
 pub fn show(tolerance: &MembersOutlook, json: bool) -> anyhow::Result<()> {
-    if json {
-        output::json(tolerance)?
-    } else {
-        output::line(text(tolerance))?
-    }
+    output::json_or_line(json, tolerance, text(tolerance))?;
     match &tolerance.refused {
         Some(reason) => Err(CliError::new(Exit::Blocked, format!("the change would be rejected: {reason}"), "").into()),
         None => Ok(()),
@@ -35,11 +31,9 @@ fn text(tolerance: &MembersOutlook) -> String {
         vec![step.when.clone(), voters, may_fail]
     };
     let rows: Vec<_> = tolerance.steps.iter().map(row).collect();
-    let cautions = tolerance.cautions.iter().map(|caution| caution.what.clone());
-    std::iter::once(output::columns(&rows))
-        .chain(cautions)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let mut lines = vec![output::columns(&rows)];
+    lines.extend(tolerance.cautions.iter().map(|caution| caution.what.clone()));
+    lines.join("\n")
 }
 
 #[cfg(test)]

@@ -24,16 +24,28 @@ const POLLS_MAX: u32 = 100;
 pub enum Command {
     /// List the members
     #[command(after_help = "Example:\n  seachange members list")]
-    List(ListArguments),
+    List(ClusterFlags),
     /// Print the command that starts a new member, and wait until it is a voter
     #[command(after_help = "Example:\n  seachange members add d")]
-    Add(AddArguments),
+    Add {
+        /// Name of the new member
+        name: String,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
     /// Remove a member permanently; it may be offline
     #[command(after_help = "Example:\n  seachange members remove c")]
     Remove(MemberArguments),
     /// Replace a member with one that has already joined
     #[command(after_help = "Example:\n  seachange members replace c d")]
-    Replace(ReplaceArguments),
+    Replace {
+        /// Name or id of the member to remove
+        old: String,
+        /// Name or id of the new member; start it with --join first
+        new: Option<String>,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
     /// Promote a learner to voter
     #[command(after_help = "Example:\n  seachange members promote d")]
     Promote(MemberArguments),
@@ -42,30 +54,25 @@ pub enum Command {
     Demote(MemberArguments),
     /// Specify the complete set of voters; all differences are applied in one change
     #[command(after_help = "Example:\n  seachange members set d,e,f")]
-    Set(SetArguments),
+    Set {
+        /// Comma-separated names or ids
+        #[arg(value_delimiter = ',', required = true)]
+        members: Vec<String>,
+        #[command(flatten)]
+        flags: ChangeFlags,
+    },
     /// Transfer leadership to a member
     #[command(alias = "lead", after_help = "Example:\n  seachange members transfer-leadership b")]
-    TransferLeadership(TransferArguments),
+    TransferLeadership {
+        /// Name or id of the member
+        member: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Rejected if the quorum
     /// needs it
     #[command(after_help = "Example:\n  seachange members drain b")]
     Drain(DrainArguments),
-}
-
-/// Flags of `members list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `members add`.
-#[derive(Debug, clap::Args)]
-pub struct AddArguments {
-    /// Name of the new member
-    pub name: String,
-    #[command(flatten)]
-    pub flags: ChangeFlags,
 }
 
 /// The flags that all membership changes share.
@@ -100,36 +107,6 @@ pub struct MemberArguments {
     pub flags: ChangeFlags,
 }
 
-/// Flags of `members replace`.
-#[derive(Debug, clap::Args)]
-pub struct ReplaceArguments {
-    /// Name or id of the member to remove
-    pub old: String,
-    /// Name or id of the new member; start it with --join first
-    pub new: Option<String>,
-    #[command(flatten)]
-    pub flags: ChangeFlags,
-}
-
-/// Flags of `members set`.
-#[derive(Debug, clap::Args)]
-pub struct SetArguments {
-    /// Comma-separated names or ids
-    #[arg(value_delimiter = ',', required = true)]
-    pub members: Vec<String>,
-    #[command(flatten)]
-    pub flags: ChangeFlags,
-}
-
-/// Flags of `members transfer-leadership`.
-#[derive(Debug, clap::Args)]
-pub struct TransferArguments {
-    /// Name or id of the member
-    pub member: String,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 /// Flags of `members drain`.
 #[derive(Debug, clap::Args)]
 pub struct DrainArguments {
@@ -149,35 +126,32 @@ impl Command {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
-            Command::Add(AddArguments { name, flags }) if flags.join_first => {
+            Command::List(cluster) => list(&cluster, &environment).await,
+            Command::Add { name, flags } if flags.join_first => {
                 if address_of(&name).is_none() {
                     let remedy = format!("Specify its peer address: {name}=HOST:PORT.");
                     return Err(CliError::usage(format!("{name:?} has no address"), remedy).into());
                 }
                 let with = |members: Vec<Member>| {
-                    let mut voters = ids(members.iter().filter(|member| member.voter));
+                    let mut voters = voter_ids(&members, None);
                     voters.push(name);
                     Ok(voters_request(voters))
                 };
                 change(flags, &environment, with).await
             }
-            Command::Add(AddArguments { name, flags }) => {
+            Command::Add { name, flags } => {
                 if flags.dry_run || flags.one_step || address_of(&name).is_some() {
                     let remedy = "Start the node, and it becomes a voter once it has caught up. To make it a voter before \
                          that, use --join-first with NAME=HOST:PORT.";
-                    return Err(CliError::usage(
-                        "--dry-run, --one-step and NAME=HOST:PORT require --join-first when adding a member",
-                        remedy,
-                    )
-                    .into());
+                    let what = "--dry-run, --one-step and NAME=HOST:PORT require --join-first when adding a member";
+                    return Err(CliError::usage(what, remedy).into());
                 }
                 add(&name, &flags.cluster, &environment).await
             }
             Command::Remove(MemberArguments { member, flags }) => {
                 change(flags, &environment, |members| remove(&members, &member)).await
             }
-            Command::Replace(ReplaceArguments { old, new, flags }) => {
+            Command::Replace { old, new, flags } => {
                 let new = new.ok_or_else(|| missing_replacement(&old))?;
                 change(flags, &environment, |members| replace(&members, &old, &new)).await
             }
@@ -187,18 +161,15 @@ impl Command {
             Command::Demote(MemberArguments { member, flags }) => {
                 let without = |members: Vec<Member>| {
                     let demoted = find_member(&members, &member)?.node;
-                    let left = members.iter().filter(|member| member.voter && member.node != demoted);
                     Ok(MembersRequest {
                         demote: vec![demoted.to_string()],
-                        ..voters_request(ids(left))
+                        ..voters_request(voter_ids(&members, Some(demoted)))
                     })
                 };
                 change(flags, &environment, without).await
             }
-            Command::Set(SetArguments { members, flags }) => {
-                change(flags, &environment, |_| Ok(voters_request(members))).await
-            }
-            Command::TransferLeadership(TransferArguments { member, cluster }) => {
+            Command::Set { members, flags } => change(flags, &environment, |_| Ok(voters_request(members))).await,
+            Command::TransferLeadership { member, cluster } => {
                 transfer_leadership(&member, &cluster, &environment).await
             }
             Command::Drain(arguments) => drain(arguments, &environment).await,
@@ -213,14 +184,19 @@ fn voters_request(voters: Vec<String>) -> MembersRequest {
     }
 }
 
-fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
-    members.map(|member| member.node.to_string()).collect()
+/// Returns the ids of the voters, except for the member `except`.
+fn voter_ids(members: &[Member], except: Option<u64>) -> Vec<String> {
+    let voters = members.iter().filter(|it| it.voter && Some(it.node) != except);
+    voters.map(|member| member.node.to_string()).collect()
+}
+
+fn is_named(member: &Member, name_or_id: &str) -> bool {
+    member.name == name_or_id || member.node.to_string() == name_or_id
 }
 
 /// Returns the member with this name or id.
 fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliError> {
-    let is_match = |member: &&Member| member.name == name || member.node.to_string() == name;
-    let found: Vec<&Member> = members.iter().filter(is_match).collect();
+    let found: Vec<&Member> = members.iter().filter(|member| is_named(member, name)).collect();
     let remedy = "`seachange members list` shows the names and ids.";
     match found[..] {
         [one] => Ok(one),
@@ -236,30 +212,25 @@ fn promote(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
     let promoted = find_member(members, name)?;
     if promoted.voter {
         let remedy = "`seachange members list` shows which members vote.";
-        return Err(
-            CliError::failed(format!("{name} is already a voter"), remedy).with_code(Code::ChangeRefused.name())
-        );
+        let what = format!("{name} is already a voter");
+        return Err(CliError::failed(what, remedy).with_code(Code::ChangeRefused.name()));
     }
-    let mut voters = ids(members.iter().filter(|member| member.voter));
+    let mut voters = voter_ids(members, None);
     voters.push(promoted.node.to_string());
     Ok(voters_request(voters))
 }
 
 fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
     let removed = find_member(members, name)?;
-    let left = members
-        .iter()
-        .filter(|member| member.voter && member.node != removed.node);
     Ok(MembersRequest {
         remove: (!removed.voter).then(|| removed.node.to_string()).into_iter().collect(),
-        ..voters_request(ids(left))
+        ..voters_request(voter_ids(members, Some(removed.node)))
     })
 }
 
 fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, CliError> {
     let removed = find_member(members, old)?.node;
-    let left = members.iter().filter(|member| member.voter && member.node != removed);
-    let mut voters = ids(left);
+    let mut voters = voter_ids(members, Some(removed));
     voters.push(match address_of(new) {
         Some(_) => new.to_owned(),
         None => match find_member(members, new)? {
@@ -292,19 +263,14 @@ fn missing_replacement(old: &str) -> CliError {
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = members_from_leader(&admin).await?;
-    if cluster.json {
-        return output::json(&list);
-    }
-    let heading = ["id", "name", "votes", "zone", "http", "peer", ""]
-        .map(str::to_owned)
-        .to_vec();
+    let heading = ["id", "name", "votes", "zone", "http", "peer", ""];
     let row = |member: &Member| {
         let votes = match (member.voter, member.learner) {
             (true, _) => "yes",
             (false, true) => "no",
             (false, false) => "not yet",
         };
-        vec![
+        [
             member.node.to_string(),
             member.name.clone(),
             votes.to_owned(),
@@ -314,8 +280,7 @@ async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
             remark(member),
         ]
     };
-    let rows: Vec<_> = std::iter::once(heading).chain(list.members.iter().map(row)).collect();
-    output::line(output::columns(&rows))
+    cluster.print(&list, output::table(heading, list.members.iter().map(row)))
 }
 
 fn remark(member: &Member) -> String {
@@ -333,16 +298,22 @@ fn remark(member: &Member) -> String {
 /// Returns the leader's member list if the leader is reachable, because only the leader knows the others' replication
 /// progress.
 async fn members_from_leader(admin: &Admin) -> anyhow::Result<MemberList> {
-    let list = admin.members().await.map_err(explain)?;
+    let list = admin.members().await?;
     let Some(leader) = list.members.iter().find(|member| member.leader) else {
         return Ok(list);
     };
-    Ok(admin.at(&leader.http_address)?.members().await.unwrap_or(list))
+    Ok(admin_of(admin, leader)?.members().await.unwrap_or(list))
+}
+
+/// Returns a client for one member. The address comes from the cluster, so an invalid one is not a usage error.
+fn admin_of(admin: &Admin, member: &Member) -> Result<Admin, CliError> {
+    let admin = admin.at(&member.http_address);
+    admin.map_err(|error| CliError::failed(error.to_string(), ""))
 }
 
 async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
-    let list = admin.members().await.map_err(explain)?;
+    let list = admin.members().await?;
     let is_voter = |member: &&Member| member.name == name && member.voter;
     if list.members.iter().any(|member| is_voter(&member)) {
         let remedy =
@@ -353,11 +324,8 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
         let what = format!("{name}, node {}, is a learner", learner.node);
         return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
     }
-    let to_join = list
-        .members
-        .iter()
-        .find(|member| member.leader)
-        .or(list.members.first());
+    let leader = list.members.iter().find(|member| member.leader);
+    let to_join = leader.or(list.members.first());
     if let Some(member) = to_join.filter(|_| !list.members.iter().any(|member| member.name == name)) {
         let peer = &member.peer_address;
         let hint = format!(
@@ -371,20 +339,11 @@ waiting until it is a voter"
         }
     }
     loop {
-        let list = admin.members().await.map_err(explain)?;
+        let list = admin.members().await?;
         if let Some(member) = list.members.iter().find(is_voter) {
-            return report(cluster, member, &format!("{name} is a voter"));
+            return cluster.print(member, format!("{name} is a voter"));
         }
         environment.sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Prints the result of a command that concerns one member: the member with `--json`, and otherwise the message.
-fn report(cluster: &ClusterFlags, member: &Member, message: &str) -> anyhow::Result<()> {
-    if cluster.json {
-        output::json(member)
-    } else {
-        output::line(message)
     }
 }
 
@@ -394,21 +353,18 @@ async fn transfer_leadership(name: &str, cluster: &ClusterFlags, environment: &E
         lead: Some(true),
         ..MemberRequest::default()
     };
-    admin.update_member(name, &lead).await.map_err(explain)?;
+    admin.update_member(name, &lead).await?;
     for _ in 0..POLLS_MAX {
-        let list = admin.members().await.map_err(explain)?;
+        let list = admin.members().await?;
         let member = find_member(&list.members, name)?;
         if member.leader {
-            return report(cluster, member, &format!("{name} is the leader"));
+            return cluster.print(member, format!("{name} is the leader"));
         }
         environment.sleep(POLL_INTERVAL).await;
     }
     let what = format!("{name} did not become the leader");
-    Err(CliError::failed(
-        what,
-        "Check with seachange status that it is running and has caught up.",
-    )
-    .into())
+    let remedy = "Check with seachange status that it is running and has caught up.";
+    Err(CliError::failed(what, remedy).into())
 }
 
 async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::Result<()> {
@@ -427,14 +383,14 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
         drained,
         ..member.clone()
     };
-    let before = admin.members().await.map_err(explain)?.members;
+    let before = admin.members().await?.members;
     set_drained(drained).await?;
     if arguments.cancel {
         let member = updated(find_member(&before, name)?);
-        return report(cluster, &member, &format!("{name} is no longer drained"));
+        return cluster.print(&member, format!("{name} is no longer drained"));
     }
     for _ in 0..POLLS_MAX {
-        let list = admin.members().await.map_err(explain)?;
+        let list = admin.members().await?;
         let member = find_member(&list.members, name)?;
         if list.leader.is_some() && !member.leader {
             let message = if leader_checks_quorum(&before) {
@@ -445,7 +401,7 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
                 );
                 format!("{name} is drained")
             };
-            return report(cluster, &updated(member), &message);
+            return cluster.print(&updated(member), message);
         }
         environment.sleep(POLL_INTERVAL).await;
     }
@@ -467,10 +423,9 @@ async fn change(
 ) -> anyhow::Result<()> {
     let cluster = &flags.cluster;
     let admin = cluster.admin(environment)?.here();
-    let members = admin.members().await.map_err(explain)?.members;
-    let before = ids(members.iter().filter(|member| member.voter));
+    let members = admin.members().await?.members;
     let request = MembersRequest {
-        before: Some(before),
+        before: Some(voter_ids(&members, None)),
         allow_degraded: flags.allow_degraded,
         one_step: flags.one_step,
         join_first: flags.join_first,
@@ -478,19 +433,14 @@ async fn change(
         ..plan(members.clone())?
     };
     if flags.dry_run {
-        let tolerance = admin.dry_run_members(&request).await.map_err(explain)?;
+        let tolerance = admin.dry_run_members(&request).await?;
         return fault_tolerance::show(&tolerance, cluster.json);
     }
-    let id = admin.change_members(&request).await.map_err(explain)?.change;
+    let id = admin.change_members(&request).await?.change;
     // Poll a member that remains, because a removed member never learns that the change has ended.
-    let stays = |member: &&Member| {
-        request
-            .voters
-            .iter()
-            .any(|name| *name == member.name || *name == member.node.to_string())
-    };
+    let stays = |member: &&Member| request.voters.iter().any(|name| is_named(member, name));
     let admin = match members.iter().find(stays) {
-        Some(member) => admin.at(&member.http_address)?,
+        Some(member) => admin_of(&admin, member)?,
         None => admin,
     };
     let change = wait_for_change(&admin, environment, id).await?;
@@ -542,7 +492,7 @@ fn summarize(members: &[Member], request: &MembersRequest) -> String {
 async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
     let mut polls = 0;
     loop {
-        let changes = admin.all_changes().await.map_err(explain)?.changes;
+        let changes = admin.all_changes().await?.changes;
         let found = changes.into_iter().find(|change| change.id == id);
         if let Some(change) = found.filter(|change| change.stage.is_final() || polls >= POLLS_MAX) {
             return Ok(change);

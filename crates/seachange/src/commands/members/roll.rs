@@ -13,11 +13,10 @@ use environment::{Environment, Instant};
 use machine::Setting;
 use serde_json::json;
 
-use crate::cli::connection;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::{self, ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
-use crate::cli::{output, quantity};
+use crate::cli::quantity;
 use crate::commands::cluster::status;
 
 /// Poll interval while a node restarts.
@@ -110,10 +109,8 @@ impl Roll {
             left.sort_by_key(|member| (member.leader, member.node));
             let Some(member) = left.first() else {
                 self.record_start_time(None).await;
-                return self.print(
-                    "all nodes were restarted, and the cluster is healthy",
-                    json!({"done": true}),
-                );
+                let text = "all nodes were restarted, and the cluster is healthy";
+                return self.arguments.cluster.print(&json!({"done": true}), text);
             };
             self.restart(member, left.len() - 1).await?;
             pending.remove(&member.node);
@@ -156,30 +153,22 @@ impl Roll {
             let command = self.command_for(member)?;
             let how = command.as_deref().unwrap_or("restart it manually when prompted");
             let text = format!("{} ({}): {how}", member.name, member.http_address);
-            self.print(
-                &text,
-                json!({"node": member.node, "name": member.name, "command": command}),
-            )?;
+            let step = json!({"node": member.node, "name": member.name, "command": command});
+            self.arguments.cluster.print(&step, text)?;
         }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(anyhow::anyhow!(
-                "the rolling restart would not start: {}",
-                problems.join("; ")
-            ))
-        }
+        let summary = problems.join("; ");
+        anyhow::ensure!(problems.is_empty(), "the rolling restart would not start: {summary}");
+        Ok(())
     }
 
     async fn restart(&self, member: &Member, left: usize) -> anyhow::Result<()> {
         let Member { name, http_address, .. } = member;
+        let cluster = &self.arguments.cluster;
         let requested_ms = self.environment.clock.wall_ms();
         match self.command_for(member)? {
             Some(command) => {
-                self.print(
-                    &format!("restarting {name} ({http_address}); {left} left"),
-                    json!({"node": member.node, "name": name, "restarting": true}),
-                )?;
+                let step = json!({"node": member.node, "name": name, "restarting": true});
+                cluster.print(&step, format!("restarting {name} ({http_address}); {left} left"))?;
                 // A separate process group keeps Ctrl-C from reaching the restart command. This program exits after the
                 // command finishes.
                 let status = Command::new("sh").args(["-c", &command]).process_group(0).status();
@@ -189,10 +178,10 @@ impl Roll {
                     "the restart command for {name} failed ({status}): {command}"
                 );
             }
-            None => self.print(
-                &format!("restart {name} ({http_address}) now; {left} left"),
-                json!({"node": member.node, "name": name, "waiting": true}),
-            )?,
+            None => {
+                let step = json!({"node": member.node, "name": name, "waiting": true});
+                cluster.print(&step, format!("restart {name} ({http_address}) now; {left} left"))?;
+            }
         }
         let deadline = self.deadline();
         while self.has_started_since(member, requested_ms).await != Some(true) {
@@ -257,18 +246,10 @@ impl Roll {
         let Some(command) = &self.arguments.restart else {
             return Ok(None);
         };
-        let (host, _) = member
-            .http_address
-            .rsplit_once(':')
-            .unwrap_or((&member.http_address, ""));
-        let values = [
-            ("{host}", host),
-            ("{name}", &member.name),
-            ("{http}", &member.http_address),
-        ];
-        let used = values
-            .into_iter()
-            .filter(|(placeholder, _)| command.contains(placeholder));
+        let http = member.http_address.as_str();
+        let host = http.rsplit_once(':').map_or(http, |(host, _)| host);
+        let values = [("{host}", host), ("{name}", &member.name), ("{http}", http)];
+        let used = values.into_iter().filter(|(name, _)| command.contains(name));
         let mut filled = command.clone();
         for (placeholder, value) in used {
             // The value came over the network and is passed to a shell, so only safe characters are allowed.
@@ -281,14 +262,6 @@ impl Roll {
             filled = filled.replace(placeholder, value);
         }
         Ok(Some(filled))
-    }
-
-    fn print(&self, text: &str, object: serde_json::Value) -> anyhow::Result<()> {
-        if self.arguments.cluster.json {
-            output::json(&object)
-        } else {
-            output::line(text)
-        }
     }
 
     fn stopped(&self, error: &anyhow::Error) -> anyhow::Error {

@@ -13,7 +13,7 @@ use client::{Admin, Error};
 use environment::Environment;
 
 use super::remote::Remote;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 
@@ -47,8 +47,7 @@ impl Side<'_> {
                 cursor: self.next.take().flatten(),
                 ..RowsParameters::default()
             };
-            let rows = self.admin.scan_rows(self.application, self.table, &parameters).await;
-            let rows = rows.map_err(explain)?;
+            let rows = self.admin.scan_rows(self.application, self.table, &parameters).await?;
             self.page = rows.rows.into();
             self.next = Some(rows.next.filter(|_| rows.more));
             if let Some(until) = self.until.as_deref().and_then(key_of) {
@@ -70,8 +69,8 @@ impl Side<'_> {
         };
         let (mut rows, mut sum) = (0, 0_u128);
         loop {
-            let range = self.admin.range_digest(self.application, self.table, &parameters).await;
-            let range = range.map_err(explain)?;
+            let range = self.admin.range_digest(self.application, self.table, &parameters);
+            let range = range.await?;
             rows += range.rows;
             sum = sum.wrapping_add(parse_digest(&range)?);
             match range.next {
@@ -88,7 +87,7 @@ impl Side<'_> {
         match read.await {
             Ok(response) => Ok(Some(response.row.document)),
             Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => Ok(None),
-            Err(error) => Err(explain(error).into()),
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -103,11 +102,8 @@ pub(super) async fn run(
     let is_transformed = |table: &MigrationTableRecord| table.program.is_some() || table.command.is_some();
     if migration.tables.iter().all(is_transformed) {
         let remedy = "Compare some rows of both clusters manually (`seachange get`).";
-        return Err(CliError::failed(
-            "nothing was compared: every table is transformed by a program or a command",
-            remedy,
-        )
-        .into());
+        let what = "nothing was compared: every table is transformed by a program or a command";
+        return Err(CliError::failed(what, remedy).into());
     }
     let source = remote.cluster(target, &migration.cluster, &migration.from).await?;
     let (mut rows, mut different) = (0, 0);
@@ -133,11 +129,7 @@ pub(super) async fn run(
         for key in settle(&ours, &theirs, suspects, environment).await? {
             different += 1;
             let line = serde_json::json!({"table": table.to, "key": String::from_utf8_lossy(&key)});
-            if cluster.json {
-                output::json(&line)?
-            } else {
-                output::line(format!("{}\t{}", table.to, output::text(&key)))?
-            }
+            cluster.print(&line, format!("{}\t{}", table.to, output::text(&key)))?;
         }
     }
     let rows = output::grouped(rows);
@@ -163,7 +155,7 @@ async fn compare_ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyho
             until: None,
         };
         let range = theirs.admin.range_digest(theirs.application, theirs.table, &parameters);
-        let range = range.await.map_err(explain)?;
+        let range = range.await?;
         for side in [&mut *ours, &mut *theirs] {
             side.next = from.clone().map(Some);
             side.until.clone_from(&range.next);

@@ -6,8 +6,7 @@ use client::Admin;
 use client::wire::RangeParameters;
 use serde::Serialize;
 
-use super::StartArguments;
-use crate::cli::connection::explain;
+use super::{StartArguments, tables_or_all};
 use crate::cli::output;
 
 /// The estimated size of a migration.
@@ -24,20 +23,10 @@ struct Estimate {
 /// Counts the rows in the source cluster, without changing anything.
 pub(super) async fn run(source: &Admin, arguments: &StartArguments) -> anyhow::Result<()> {
     let application = &arguments.app;
-    let names: Vec<String> = if arguments.tables.is_empty() {
-        let all = source.tables(application).await.map_err(explain)?.tables;
-        all.into_iter().map(|table| table.name).collect()
-    } else {
-        arguments
-            .tables
-            .iter()
-            .map(|name| source_table(name).to_owned())
-            .collect()
-    };
     let mut tables = BTreeMap::new();
-    for name in names {
-        let count = count(source, application, &name).await?;
-        tables.insert(name, count);
+    for table in tables_or_all(source, application, &arguments.tables).await? {
+        let name = source_table(&table);
+        tables.insert(name.to_owned(), count(source, application, name).await?);
     }
     let rows: u64 = tables.values().sum();
     let seconds = arguments.rows_per_second.map(|rate| rows.div_ceil(rate.max(1)));
@@ -64,8 +53,7 @@ async fn count(source: &Admin, application: &str, table: &str) -> anyhow::Result
     let mut parameters = RangeParameters::default();
     let mut rows = 0;
     loop {
-        let range = source.range_digest(application, table, &parameters).await;
-        let range = range.map_err(explain)?;
+        let range = source.range_digest(application, table, &parameters).await?;
         rows += range.rows;
         match range.next {
             Some(next) => parameters.cursor = Some(next),

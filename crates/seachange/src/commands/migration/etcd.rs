@@ -36,7 +36,7 @@ pub(super) struct Changes {
 
 impl Etcd {
     pub fn new(environment: &Environment, address: &str, prefix: &str) -> anyhow::Result<Etcd> {
-        let http = Http::new(environment.clone(), Options::new([address]).named("etcd")).map_err(explain)?;
+        let http = Http::new(environment.clone(), Options::new([address]).named("etcd"))?;
         Ok(Etcd {
             http,
             address: address.to_owned(),
@@ -52,13 +52,8 @@ impl Etcd {
             "key": to_base64(&self.next), "range_end": to_base64(&range_end(self.prefix.as_bytes())), "limit": PAGE_KEYS,
             "revision": self.revision.unwrap_or_default().to_string(),
         });
-        let page: Page = self
-            .http
-            .send(&post("/v3/kv/range", &body)?)
-            .await
-            .map_err(explain_read)?
-            .json()
-            .map_err(explain)?;
+        let response = self.http.send(&post("/v3/kv/range", &body)?).await;
+        let page: Page = response.map_err(explain_read)?.json()?;
         let is_first = self.revision.is_none();
         // Keep the first revision. Later pages are read at it, but their headers report the newest revision.
         self.revision.get_or_insert(parse_revision(&page.header.revision)?);
@@ -83,7 +78,7 @@ impl Etcd {
             "start_revision": (self.revision.unwrap_or_default() + 1).to_string(), "fragment": true,
         });
         let request = post("/v3/watch", &json!({ "create_request": create }))?;
-        let lines = self.http.send_for_lines(&request).await.map_err(explain)?;
+        let lines = self.http.send_for_lines(&request).await?;
         let prefix = self.prefix.clone();
         Ok(Changes { lines, prefix })
     }
@@ -112,7 +107,7 @@ impl Changes {
         match self.lines.next().await {
             Ok(Some(line)) => read_changes(&line, &self.prefix),
             Ok(None) | Err(Error::Unavailable(_)) => Ok(None),
-            Err(error) => Err(explain(error).into()),
+            Err(error) => Err(error.into()),
         }
     }
 }
@@ -137,11 +132,8 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
     };
     if result.canceled {
         let what = format!("etcd cancelled the watch: {}", output::one_line(&result.cancel_reason));
-        return Err(CliError::failed(
-            what,
-            "Start the migration again; importing the same keys again is safe.",
-        )
-        .into());
+        let remedy = "Start the migration again; importing the same keys again is safe.";
+        return Err(CliError::failed(what, remedy).into());
     }
     // Use the last event's revision, because the header has the newest revision even if earlier changes are still to
     // come.

@@ -8,7 +8,7 @@ use client::wire::{Row, RowsParameters};
 use environment::Environment;
 use serde::Serialize;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// The number of rows per request.
@@ -51,11 +51,7 @@ impl ExportArguments {
     /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let mut tables = self.tables.clone();
-        if tables.is_empty() {
-            let all = admin.tables(&self.app).await.map_err(explain)?.tables;
-            tables = all.into_iter().map(|table| table.name).collect();
-        }
+        let tables = super::tables_or_all(&admin, &self.app, &self.tables).await?;
         let create =
             |path: &Path| std::fs::File::create(path).with_context(|| format!("cannot write {}", path.display()));
         let file = self.out.as_deref().map(create).transpose()?;
@@ -70,7 +66,7 @@ impl ExportArguments {
                 ..RowsParameters::default()
             };
             loop {
-                let page = admin.scan_rows(&self.app, table, &parameters).await.map_err(explain)?;
+                let page = admin.scan_rows(&self.app, table, &parameters).await?;
                 for row in &page.rows {
                     let line = serde_json::to_vec(&Line { table, row })?;
                     out.write_all(&line)?;

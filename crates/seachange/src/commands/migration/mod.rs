@@ -8,7 +8,6 @@ mod remote;
 mod source;
 mod switch;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
@@ -17,11 +16,10 @@ use environment::Environment;
 
 use self::remote::{EtcdFlags, Remote, RemoteFlags};
 use super::apps::package::install_transform;
-use crate::cli::connection::{ClusterFlags, address, explain};
+use crate::cli::connection::{ClusterFlags, bare_address, explained};
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::CliError;
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
 use crate::cli::quantity;
 
 /// The interval at which a migration's progress is polled.
@@ -34,7 +32,12 @@ pub enum Command {
     Start(Box<StartArguments>),
     /// Show migrations and their progress
     #[command(after_help = "Example:\n  seachange migrate show")]
-    Show(ShowArguments),
+    Show {
+        /// Id of the migration [default: all]
+        id: Option<u64>,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Pause a migration
     #[command(after_help = "Example:\n  seachange migrate pause 12")]
     Pause(OneArguments),
@@ -120,15 +123,6 @@ pub struct StartArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `migrate show`.
-#[derive(Debug, clap::Args)]
-pub struct ShowArguments {
-    /// Id of the migration [default: all]
-    pub id: Option<u64>,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 /// Flags of commands that act on one migration.
 #[derive(Debug, clap::Args)]
 pub struct OneArguments {
@@ -172,7 +166,7 @@ impl Command {
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
         let remote = Remote::new(environment.clone(), credentials, self.remote_flags());
         let result = self.dispatch(&remote, credentials.apply_to(environment)?).await;
-        result.map_err(|error| remote.advise(error))
+        result.map_err(|error| remote.advise(explained(error)))
     }
 
     fn remote_flags(&self) -> Option<&RemoteFlags> {
@@ -181,7 +175,7 @@ impl Command {
             Command::Stop(arguments) | Command::Compare(arguments) => Some(&arguments.remote),
             Command::Revert(arguments) => Some(&arguments.remote),
             Command::Finalize(arguments) => Some(&arguments.remote),
-            Command::Show(_)
+            Command::Show { .. }
             | Command::Pause(_)
             | Command::Resume(_)
             | Command::Export(_)
@@ -194,18 +188,16 @@ impl Command {
     async fn dispatch(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Start(arguments) => arguments.run(remote, environment).await,
-            Command::Show(ShowArguments { id, cluster }) => {
+            Command::Show { id, cluster } => {
                 let admin = cluster.admin(&environment)?.here();
-                let found = admin.migrations().await.map_err(explain)?.migrations;
-                let found: Vec<_> = found
-                    .into_iter()
-                    .filter(|one| id.is_none_or(|id| id == one.id))
-                    .collect();
-                match found.is_empty() {
-                    true if id.is_some() => Err(unknown(id.unwrap_or_default()).into()),
-                    true if !cluster.json => output::line("There are no migrations."),
-                    _ => found.iter().try_for_each(|one| show(one, &cluster)),
+                if let Some(id) = id {
+                    return show(&find_migration(&admin, id).await?, &cluster);
                 }
+                let all = admin.migrations().await?.migrations;
+                if all.is_empty() && !cluster.json {
+                    return output::line("There are no migrations.");
+                }
+                all.iter().try_for_each(|one| show(one, &cluster))
             }
             Command::Pause(arguments) => {
                 let step = MigrationStep {
@@ -222,31 +214,22 @@ impl Command {
                 };
                 control(arguments.id, &step, &arguments.cluster, &environment).await
             }
-            Command::Stop(BothArguments {
-                id,
-                cluster,
-                remote: flags,
-            }) => {
+            Command::Stop(arguments) => {
+                let (id, cluster) = (arguments.id, arguments.cluster);
                 let admin = cluster.admin(&environment)?.here();
                 let stopped = find_migration(&admin, id).await?;
                 // An earlier invocation may have aborted the migration in this cluster, but lacked the credentials to
                 // notify the other cluster.
-                if stopped.stage != Stage::Aborted || flags.from_token_file.is_none() {
-                    admin.abort(id, None).await.map_err(explain)?;
+                if stopped.stage != Stage::Aborted || arguments.remote.from_token_file.is_none() {
+                    admin.abort(id, None).await?;
                 }
                 switch::withdraw(&admin, &stopped, remote).await?;
                 show(&find_migration(&admin, id).await?, &cluster)
             }
             Command::Compare(BothArguments { id, cluster, .. }) => {
                 let admin = cluster.admin(&environment)?.here();
-                compare::run(
-                    &admin,
-                    &find_migration(&admin, id).await?,
-                    &cluster,
-                    remote,
-                    &environment,
-                )
-                .await
+                let migration = find_migration(&admin, id).await?;
+                compare::run(&admin, &migration, &cluster, remote, &environment).await
             }
             Command::Export(arguments) => arguments.run(environment).await,
             Command::Switch(arguments) => arguments.run(environment).await,
@@ -273,10 +256,9 @@ impl StartArguments {
         } else {
             return Ok(());
         };
-        Err(CliError::usage(
-            format!("{flag} applies only if --from names {kind}"),
-            "Omit the flag.",
-        ))
+        let what = format!("{flag} applies only if --from names {kind}");
+        let remedy = "Omit the flag.";
+        Err(CliError::usage(what, remedy))
     }
 
     async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
@@ -299,7 +281,7 @@ impl StartArguments {
         }
         if let Some(source) = source {
             source::run(source, &self, &admin, remote).await?;
-            let all = admin.migrations().await.map_err(explain)?.migrations;
+            let all = admin.migrations().await?.migrations;
             return all.last().map_or(Ok(()), |last| show(last, &self.cluster));
         }
         let table = |name: &String| {
@@ -312,9 +294,8 @@ impl StartArguments {
                 command: self.as_command.clone(),
             }
         };
-        let from = self.from.iter().map(|one| address(one)).collect::<Result<_, _>>();
         let request = MigrationRequest {
-            from: from.map_err(|reason| CliError::usage(format!("invalid --from: {reason}"), ""))?,
+            from: self.from.iter().map(|one| bare_address(one)).collect(),
             application: self.app.clone(),
             tables: self.tables.iter().map(table).collect(),
             follow: self.follow,
@@ -322,7 +303,7 @@ impl StartArguments {
             rows_per_second: self.rows_per_second,
             within_ms: self.time_limit_ms(),
         };
-        let id = admin.plan_migration(&request).await.map_err(explain)?.change;
+        let id = admin.plan_migration(&request).await?.change;
         let progress = Progress::new(None, self.cluster.json);
         let ended = loop {
             let found = find_migration(&admin, id).await?;
@@ -368,16 +349,20 @@ fn check_outcome(ended: &MigrationRecord) -> anyhow::Result<()> {
     }
 }
 
-async fn find_migration(admin: &Admin, id: u64) -> anyhow::Result<MigrationRecord> {
-    let all = admin.migrations().await.map_err(explain)?.migrations;
-    Ok(all.into_iter().find(|one| one.id == id).ok_or_else(|| unknown(id))?)
+/// Returns the tables that the user specified, or else all tables of the application.
+async fn tables_or_all(admin: &Admin, application: &str, specified: &[String]) -> anyhow::Result<Vec<String>> {
+    if !specified.is_empty() {
+        return Ok(specified.to_vec());
+    }
+    let all = admin.tables(application).await?.tables;
+    Ok(all.into_iter().map(|table| table.name).collect())
 }
 
-fn unknown(id: u64) -> CliError {
-    CliError::failed(
-        format!("there is no migration {id}"),
-        "`seachange migrate show` lists them.",
-    )
+async fn find_migration(admin: &Admin, id: u64) -> anyhow::Result<MigrationRecord> {
+    let all = admin.migrations().await?.migrations;
+    let remedy = "`seachange migrate show` lists them.";
+    let unknown = || CliError::failed(format!("there is no migration {id}"), remedy).into();
+    all.into_iter().find(|one| one.id == id).ok_or_else(unknown)
 }
 
 async fn control(
@@ -387,7 +372,7 @@ async fn control(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
-    admin.control_migration(id, step).await.map_err(explain)?;
+    admin.control_migration(id, step).await?;
     show(&find_migration(&admin, id).await?, cluster)
 }
 
@@ -430,25 +415,20 @@ fn describe(table: &MigrationTableRecord) -> String {
     } else {
         format!("{} to {}", table.from, table.to)
     };
-    let counts = BTreeMap::from([
-        (1, ("written", table.written)),
-        (2, ("deleted", table.deleted)),
-        (3, ("skipped", table.left_out)),
-    ]);
-    let counts = counts.values().filter(|(_, count)| *count > 0);
+    let counts = [
+        ("written", table.written),
+        ("deleted", table.deleted),
+        ("skipped", table.left_out),
+    ];
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
     let counts: String = counts
         .map(|(what, count)| format!(", {} {what}", output::grouped(*count)))
         .collect();
     // Uploaded rows have no source index.
     let reached = table.reached.filter(|reached| *reached > 0);
     let reached = reached.map(|index| format!(", as of source entry {index}"));
-    let stuck = table.stuck.as_ref();
-    let stuck = stuck.map(|reason| {
-        format!(
-            "\n    blocked by a row that cannot be imported: {}",
-            output::one_line(reason)
-        )
-    });
+    let stuck = table.stuck.as_deref().map(output::one_line);
+    let stuck = stuck.map(|reason| format!("\n    blocked by a row that cannot be imported: {reason}"));
     format!(
         "  {name}: {} read{counts}{}{}",
         output::grouped(table.read),

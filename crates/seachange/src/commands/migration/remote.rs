@@ -14,7 +14,7 @@ use credentials::{Plaintext, SecureNetwork, TokenText};
 use environment::Environment;
 use machine::{Digest, TokenId};
 
-use crate::cli::connection::{admin_at, explain};
+use crate::cli::connection::admin_at;
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::CliError;
 use crate::cli::home;
@@ -97,7 +97,7 @@ impl Remote {
             ..self.credentials.clone()
         };
         let options = Options::new(at).deadline(PROBE_TIME_MAX);
-        let here = Admin::new(credentials.apply_to(self.environment.clone())?, options).map_err(explain)?;
+        let here = Admin::new(credentials.apply_to(self.environment.clone())?, options)?;
         let id = TokenId::of(&Digest(token.hash())).to_string();
         let list = here.tokens().await;
         Ok(list.is_ok_and(|list| list.tokens.iter().all(|known| known.id != id)))
@@ -106,7 +106,7 @@ impl Remote {
     /// Returns a client for the cluster at `addresses`. That cluster's id is known only if an earlier migration into
     /// `here` has recorded it.
     pub async fn cluster_at(&self, here: &Admin, addresses: &[String]) -> anyhow::Result<Admin> {
-        let migrations = here.migrations().await.map_err(explain)?.migrations;
+        let migrations = here.migrations().await?.migrations;
         match migrations.iter().rfind(|earlier| lists_all(&earlier.from, addresses)) {
             Some(earlier) => self.cluster(here, &earlier.cluster, addresses).await,
             None => self.without_own_token(addresses),
@@ -129,7 +129,7 @@ impl Remote {
     pub async fn cluster(&self, here: &Admin, id: &str, addresses: &[String]) -> anyhow::Result<Admin> {
         if self.from_token_file.is_none()
             && let Some(token) = self.credentials.token()?
-            && Lineage::fetch(here).await.map_err(explain)?.may_send(&token, id)
+            && Lineage::fetch(here).await?.may_send(&token, id)
         {
             return self.connect(&self.credentials, addresses);
         }

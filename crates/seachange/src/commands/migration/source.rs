@@ -13,12 +13,10 @@ use serde_json::value::RawValue;
 
 use super::etcd::{Changed, Etcd};
 use super::remote::Remote;
-use super::{POLL_INTERVAL, StartArguments};
-use crate::cli::connection::explain;
+use super::{POLL_INTERVAL, StartArguments, tables_or_all};
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::Interrupts;
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
 use crate::commands::data::payloads::{Payloads, ReadOptions};
 
 /// The maximum number of rows in a batch.
@@ -74,11 +72,8 @@ fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()
     let named = &arguments.tables;
     if named.len() > 1 || named.iter().any(|name| name.contains('=')) {
         let remedy = "Specify --table once, or omit it if each line names its table.";
-        return Err(CliError::usage(
-            "an import from a file or etcd accepts only one --table, without renaming",
-            remedy,
-        )
-        .into());
+        let what = "an import from a file or etcd accepts only one --table, without renaming";
+        return Err(CliError::usage(what, remedy).into());
     }
     if arguments.follow && matches!(source, Source::File(_)) {
         let remedy = "Omit --follow: a file is imported once.";
@@ -100,13 +95,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     check_flags(&source, arguments)?;
     let environment = &remote.etcd(&arguments.etcd)?;
-    let named = arguments.tables.clone();
-    let tables = if named.is_empty() {
-        let all = admin.tables(&arguments.app).await.map_err(explain)?.tables;
-        all.into_iter().map(|table| table.name).collect()
-    } else {
-        named.clone()
-    };
+    let tables = tables_or_all(admin, &arguments.app, &arguments.tables).await?;
     let spec = |name: &String| MigrationTableSpec {
         from: name.clone(),
         to: None,
@@ -120,33 +109,33 @@ pub(super) async fn run(
         within_ms: arguments.time_limit_ms(),
         ..MigrationRequest::default()
     };
-    let id = admin.plan_migration(&request).await.map_err(explain)?.change;
+    let id = admin.plan_migration(&request).await?.change;
     let mut sending = Uploader {
         admin,
         id,
         sends_commands: arguments.as_command.is_some(),
-        default: named.into_iter().next(),
+        default: arguments.tables.first().cloned(),
         known: tables.into_iter().collect(),
         batch: MigrationRows::default(),
         bytes: 0,
         sent: 0,
         progress: Progress::new(None, arguments.cluster.json),
     };
-    let read = match source {
-        Source::File(path) => sending.file(&path, arguments.key.as_deref()).await,
-        Source::Etcd { address, prefix } => match Etcd::new(environment, &address, &prefix) {
-            Ok(etcd) => sending.etcd(etcd, arguments.follow, environment).await,
-            Err(error) => Err(error),
-        },
+    let upload = async {
+        match source {
+            Source::File(path) => sending.file(&path, arguments.key.as_deref()).await?,
+            Source::Etcd { address, prefix } => {
+                let etcd = Etcd::new(environment, &address, &prefix)?;
+                sending.etcd(etcd, arguments.follow, environment).await?;
+            }
+        }
+        sending.end().await
     };
-    let ended = match read {
-        Ok(()) => sending.end().await,
-        Err(error) => Err(error),
-    };
+    let ended = upload.await;
     sending.progress.clear();
     if let Err(error) = ended {
         // The imported rows are kept, and a repeated import writes them again with the same result.
-        admin.abort(id, None).await.map_err(explain)?;
+        admin.abort(id, None).await?;
         return Err(error);
     }
     Ok(())
@@ -216,7 +205,7 @@ impl Uploader<'_> {
         loop {
             match self.admin.send_rows(self.id, rows).await {
                 Err(Error::OutcomeUnknown(_)) if !self.sends_commands && tries < SENDS_MAX => tries += 1,
-                result => return Ok(result.map_err(explain)?),
+                result => return Ok(result?),
             }
         }
     }
@@ -305,9 +294,9 @@ impl Uploader<'_> {
 }
 
 /// Parses one line of a file as a row.
-fn read(content: &[u8], key: Option<&str>) -> Result<SourceRow, String> {
+fn read(content: &[u8], key: Option<&str>) -> anyhow::Result<SourceRow> {
     let Some(name) = key else {
-        let line: Exported = serde_json::from_slice(content).map_err(|error| error.to_string())?;
+        let line: Exported = serde_json::from_slice(content)?;
         return Ok(SourceRow {
             table: line.table,
             row: MigrationRow {
@@ -316,11 +305,11 @@ fn read(content: &[u8], key: Option<&str>) -> Result<SourceRow, String> {
             },
         });
     };
-    let line = json::parse(content).map_err(|error| error.to_string())?;
+    let line = json::parse(content)?;
     let key = match line.get(name) {
         Some(Value::String(key)) => key.clone(),
         Some(Value::Number(key)) => key.to_string(),
-        _ => return Err(format!("the object has no string or number field {name:?}")),
+        _ => anyhow::bail!("the object has no string or number field {name:?}"),
     };
     let document = Some(String::from_utf8_lossy(content).into_owned());
     Ok(SourceRow {

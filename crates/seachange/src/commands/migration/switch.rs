@@ -10,10 +10,9 @@ use environment::Environment;
 
 use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
-use crate::cli::connection::{ClusterFlags, address, explain};
+use crate::cli::connection::{ClusterFlags, address};
 use crate::cli::exit::CliError;
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
 use crate::cli::quantity::seconds_within;
 
 /// The maximum wait for reverse replication to catch up before switching back.
@@ -112,15 +111,15 @@ impl SwitchArguments {
         let admin = self.cluster.admin(&environment)?.here();
         let id = if self.force {
             let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
-            admin.force_takeover(id).await.map_err(explain)?;
+            admin.force_takeover(id).await?;
             id
         } else {
-            let served = admin.handover().await.map_err(explain)?;
+            let served = admin.handover().await?;
             if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
                 wait_for_reverse_sync(&admin, &other, &environment).await?;
             }
             let request = self.takeover.into_request(self.from);
-            admin.take_over(&request).await.map_err(explain)?.change
+            admin.take_over(&request).await?.change
         };
         wait(&admin, id, &self.cluster, &environment).await
     }
@@ -134,12 +133,12 @@ impl RevertArguments {
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
-        let status = admin.status().await.map_err(explain)?;
+        let status = admin.status().await?;
         let before = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
         wait_for_reverse_sync(&before, &status.cluster, &environment).await?;
         let addresses = status.members.into_iter().map(|member| member.http_address);
         let request = self.takeover.into_request(addresses.collect());
-        let id = before.take_over(&request).await.map_err(explain)?.change;
+        let id = before.take_over(&request).await?.change;
         wait(&before, id, &self.cluster, &environment).await
     }
 }
@@ -152,9 +151,9 @@ impl FinalizeArguments {
     pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
-        let own = admin.status().await.map_err(explain)?.cluster;
+        let own = admin.status().await?.cluster;
         let before = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
-        admin.finalize(switched.id, None).await.map_err(explain)?;
+        admin.finalize(switched.id, None).await?;
         let back = before.migrations().await;
         if back.as_ref().is_err_and(is_rejected) {
             output::progress(
@@ -165,7 +164,7 @@ impl FinalizeArguments {
         // The other cluster may already have been shut down.
         let back = back.map(|all| all.migrations).unwrap_or_default();
         for one in back.iter().filter(|one| one.cluster == own && !one.stage.is_final()) {
-            before.abort(one.id, None).await.map_err(explain)?;
+            before.abort(one.id, None).await?;
         }
         show(&find_takeover(&admin, switched.id).await?, &self.cluster)
     }
@@ -178,26 +177,20 @@ impl ReopenArguments {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let decided = admin
-            .reopen(&ReopenRequest { force: self.force })
-            .await
-            .map_err(explain)?;
-        if self.cluster.json {
-            output::json(&decided)
-        } else {
-            output::line(format!(
-                "This cluster serves its clients again, from entry {} on.",
-                decided.index + 1
-            ))
-        }
+        let decided = admin.reopen(&ReopenRequest { force: self.force }).await?;
+        let text = format!(
+            "This cluster serves its clients again, from entry {} on.",
+            decided.index + 1
+        );
+        self.cluster.print(&decided, text)
     }
 }
 
 /// Notifies the source cluster that this one will not take over, unless another migration still follows it.
 pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &Remote) -> anyhow::Result<()> {
-    let all = admin.migrations().await.map_err(explain)?.migrations;
+    let all = admin.migrations().await?.migrations;
     let follows_source = |one: &MigrationRecord| one.cluster == stopped.cluster && one.follow && !one.stage.is_final();
-    let served = admin.handover().await.map_err(explain)?;
+    let served = admin.handover().await?;
     if stopped.from.is_empty() || all.iter().any(follows_source) || served.predecessors.contains(&stopped.cluster) {
         return Ok(());
     }
@@ -227,7 +220,7 @@ pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &
 async fn wait_for_reverse_sync(before: &Admin, serving: &str, environment: &Environment) -> anyhow::Result<()> {
     let deadline = environment.clock.now() + REVERSE_SYNC_TIME_MAX;
     while environment.clock.now() < deadline {
-        let back = before.migrations().await.map_err(explain)?.migrations;
+        let back = before.migrations().await?.migrations;
         let mut back = back
             .iter()
             .filter(|one| one.cluster == serving && !one.stage.is_final())
@@ -241,18 +234,15 @@ async fn wait_for_reverse_sync(before: &Admin, serving: &str, environment: &Envi
 }
 
 async fn last_takeover(admin: &Admin, is_match: impl Fn(Stage) -> bool) -> anyhow::Result<TakeoverRecord> {
-    let all = admin.takeovers().await.map_err(explain)?.takeovers;
+    let all = admin.takeovers().await?.takeovers;
     let found = all.into_iter().rev().find(|one| is_match(one.stage));
-    Ok(found.ok_or_else(|| {
-        CliError::failed(
-            "this cluster has not taken over from another one, or the takeover can no longer be reverted",
-            "--at must specify the cluster that currently serves. To take over, use `seachange migrate switch`.",
-        )
-    })?)
+    let what = "this cluster has not taken over from another one, or the takeover can no longer be reverted";
+    let remedy = "--at must specify the cluster that currently serves. To take over, use `seachange migrate switch`.";
+    Ok(found.ok_or_else(|| CliError::failed(what, remedy))?)
 }
 
 async fn find_takeover(admin: &Admin, id: u64) -> anyhow::Result<TakeoverRecord> {
-    let all = admin.takeovers().await.map_err(explain)?.takeovers;
+    let all = admin.takeovers().await?.takeovers;
     let found = all.into_iter().find(|one| one.id == id);
     Ok(found.ok_or_else(|| CliError::failed(format!("there is no change {id}"), "It is no longer retained."))?)
 }
@@ -304,14 +294,6 @@ async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Envi
 }
 
 fn show(one: &TakeoverRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
-    if cluster.json {
-        output::json(one)
-    } else {
-        output::line(format!(
-            "change {}: takeover from cluster {}: {}",
-            one.id,
-            one.cluster,
-            output::one_line(&one.last)
-        ))
-    }
+    let (id, from, last) = (one.id, &one.cluster, output::one_line(&one.last));
+    cluster.print(one, format!("change {id}: takeover from cluster {from}: {last}"))
 }

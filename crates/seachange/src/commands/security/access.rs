@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use client::wire::{AccessInfo, AccessRecovery, Code, RefusedRecord, TokenMade, TokenRequest};
+use client::wire::{AccessInfo, Code, RefusedRecord, TokenMade, TokenRequest};
 use client::{Admin, HttpRequest};
 use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::{output, secret_file};
+use crate::cli::{home, output, secret_file};
 use crate::server::owner;
 
 /// The subcommands of `access`.
@@ -19,7 +18,7 @@ use crate::server::owner;
 pub enum Command {
     /// Show your identity, and whether the cluster requires credentials
     #[command(after_help = "Example:\n  seachange access show")]
-    Show(Arguments),
+    Show(ClusterFlags),
     /// Create the first administrator and print its token; run this on a member's machine
     #[command(alias = "begin", after_help = BOOTSTRAP_HELP)]
     Bootstrap(BootstrapArguments),
@@ -31,7 +30,7 @@ pub enum Command {
     Require(RequireArguments),
     /// Stop requiring credentials; all clients get full access
     #[command(after_help = "Example:\n  seachange access open")]
-    Open(Arguments),
+    Open(ClusterFlags),
 }
 
 const BOOTSTRAP_HELP: &str = "\
@@ -56,13 +55,6 @@ pub struct RecoverArguments {
     /// Data directory of the member given by --at
     #[arg(long, env = "SEACHANGE_DATA", default_value = "./seachange-data", value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `access show` and `access open`.
-#[derive(Debug, clap::Args)]
-pub struct Arguments {
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -100,31 +92,18 @@ impl Command {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::Show(Arguments { cluster }) => {
-                let info = cluster.admin(&environment)?.access().await.map_err(explain)?;
-                if cluster.json {
-                    output::json(&info)
-                } else {
-                    output::line(describe(&info))
-                }
+            Command::Show(cluster) => {
+                let info = cluster.admin(&environment)?.access().await?;
+                cluster.print(&info, describe(&info))
             }
             Command::Bootstrap(arguments) => bootstrap(arguments, &environment).await,
             Command::Recover(arguments) => recover(arguments, &environment).await,
             Command::Require(arguments) => require(arguments, &environment).await,
-            Command::Open(Arguments { cluster }) => {
-                let changed = cluster
-                    .admin(&environment)?
-                    .require_credentials(false)
-                    .await
-                    .map_err(explain)?;
-                if cluster.json {
-                    output::json(&changed)
-                } else {
-                    output::line(
-                        "no roles are required: any client that a node admits may do everything except change \
-                             permissions",
-                    )
-                }
+            Command::Open(cluster) => {
+                let changed = cluster.admin(&environment)?.require_credentials(false).await?;
+                let text = "no roles are required: any client that a node admits may do everything except change \
+                             permissions";
+                cluster.print(&changed, text)
             }
         }
     }
@@ -201,17 +180,11 @@ fn read_owner_secret(data: &Path) -> Result<String, CliError> {
 async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyhow::Result<()> {
     let RecoverArguments { data, cluster } = arguments;
     let secret = read_owner_secret(&data)?;
-    let recovery = cluster
-        .admin(environment)?
-        .recover_access(&secret)
-        .await
-        .map_err(explain)?;
+    let recovery = cluster.admin(environment)?.recover_access(&secret).await?;
     if cluster.json {
         return output::json(&recovery);
     }
-    let AccessRecovery {
-        said: message, needed, ..
-    } = recovery;
+    let (confirmed, needed) = (recovery.said, recovery.needed);
     if recovery.recovered {
         output::line(
             "a majority of the voters has confirmed the recovery: create an administrator here with seachange \
@@ -219,7 +192,7 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
         )
     } else {
         output::line(format!(
-            "{message} of the {needed} required voters have confirmed: run this on another voter's machine within \
+            "{confirmed} of the {needed} required voters have confirmed: run this on another voter's machine within \
                  an hour"
         ))
     }
@@ -229,12 +202,8 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
     let RequireArguments { dry_run, cluster } = arguments;
     let admin = cluster.admin(environment)?;
     if !dry_run {
-        let changed = admin.require_credentials(true).await.map_err(explain)?;
-        return if cluster.json {
-            output::json(&changed)
-        } else {
-            output::line("credentials are required from now on")
-        };
+        let changed = admin.require_credentials(true).await?;
+        return cluster.print(&changed, "credentials are required from now on");
     }
     let refused = collect_denied_requests(&admin).await?;
     let would_be: Vec<&RefusedRecord> = refused.iter().filter(|record| !record.refused).collect();
@@ -254,15 +223,10 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
 /// # Errors
 /// Fails if no member responds.
 pub async fn collect_denied_requests(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>> {
-    let members = admin.members().await.map_err(explain)?;
+    let members = admin.members().await?;
     let mut all: BTreeMap<(String, String, String, bool), RefusedRecord> = BTreeMap::new();
     for member in members.members {
-        let listed = match admin
-            .at(&member.http_address)
-            .map_err(explain)?
-            .rejected_clients()
-            .await
-        {
+        let listed = match admin.at(&member.http_address)?.rejected_clients().await {
             Ok(listed) => listed,
             Err(client::Error::Unavailable(reason)) => {
                 output::progress(format!(
@@ -271,7 +235,7 @@ pub async fn collect_denied_requests(admin: &Admin) -> anyhow::Result<Vec<Refuse
                 ));
                 continue;
             }
-            Err(error) => return Err(explain(error).into()),
+            Err(error) => return Err(error.into()),
         };
         for record in listed.refused {
             let key = (
@@ -296,20 +260,18 @@ pub async fn collect_denied_requests(admin: &Admin) -> anyhow::Result<Vec<Refuse
 
 /// Formats the records as a human-readable table.
 pub fn table<'a>(refused: impl Iterator<Item = &'a RefusedRecord>) -> String {
-    let heading = ["last", "times", "who", "from", "what"].map(str::to_owned).to_vec();
     let row = |record: &RefusedRecord| {
         let who = match record.principal.as_str() {
             "" => "(invalid credentials)",
             name => name,
         };
-        vec![
+        [
             output::date(record.last_ms),
             output::grouped(record.count),
-            output::one_line(who).into_owned(),
+            who.to_owned(),
             record.from.clone(),
-            output::one_line(&record.what).into_owned(),
+            record.what.clone(),
         ]
     };
-    let rows: Vec<_> = std::iter::once(heading).chain(refused.map(row)).collect();
-    output::columns(&rows)
+    output::table(["last", "times", "who", "from", "what"], refused.map(row))
 }

@@ -5,7 +5,7 @@ use machine::{AUDIT_STREAM, Body};
 use serde::{Deserialize, Serialize};
 
 use super::access::{collect_denied_requests, table};
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::member_names::MemberNames;
 use crate::cli::output;
 
@@ -68,15 +68,11 @@ impl Arguments {
         if self.refused {
             let refused = collect_denied_requests(&admin).await?;
             let refused: Vec<_> = refused.into_iter().filter(|record| record.refused).collect();
-            return if self.cluster.json {
-                output::json(&refused)
-            } else {
-                output::line(table(refused.iter()))
-            };
+            return self.cluster.print(&refused, table(refused.iter()));
         }
         let mut events = admin.events_from_start(AUDIT_STREAM, self.follow);
         let mut names = MemberNames::default();
-        while let Some(event) = events.next().await.map_err(explain)? {
+        while let Some(event) = events.next().await? {
             let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
             record.time_ms = event.time_ms;
             if self.cluster.json {

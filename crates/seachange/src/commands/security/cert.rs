@@ -8,8 +8,7 @@ use environment::Environment;
 use serde::Serialize;
 
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::{output, quantity};
+use crate::cli::{home, output, quantity};
 
 const DAY_HOURS: u64 = 24;
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -104,12 +103,10 @@ impl Command {
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let now_ms = environment.clock.wall_ms();
         match self {
-            Command::CreateCa(CaArguments {
-                name,
-                expires,
-                location,
-            }) => {
-                let created = Authority::make(&name, days(expires)?, now_ms).map_err(usage_error)?;
+            Command::CreateCa(arguments) => {
+                let location = arguments.location;
+                let created =
+                    Authority::make(&arguments.name, days(arguments.expires)?, now_ms).map_err(usage_error)?;
                 location.write("ca", &created)?;
                 output::line(format!(
                     "distribute {0}/ca.crt to every node and client; keep {0}/ca.key secret, because anyone who \
@@ -125,13 +122,10 @@ impl Command {
                 let flags = arguments.issue(Authority::gateway, now_ms)?;
                 output::line(format!("seachange gateway --to HOST:PORT {flags}"))
             }
-            Command::CreateClient(ClientArguments {
-                name,
-                groups,
-                expires,
-                location,
-            }) => {
-                let created = location.authority(now_ms)?.client(&name, &groups, days(expires)?);
+            Command::CreateClient(arguments) => {
+                let (name, location) = (arguments.name, arguments.location);
+                let authority = location.authority(now_ms)?;
+                let created = authority.client(&name, &arguments.groups, days(arguments.expires)?);
                 location.write(&name, &created.map_err(usage_error)?)?;
                 output::line(format!(
                     "seachange status --ca {0}/ca.crt --certificate {0}/{name}.crt",
@@ -174,10 +168,8 @@ impl CertDirectory {
         let path = |file: &str| self.directory.join(file);
         if !path("ca.key").exists() {
             let message = format!("{} does not contain a CA key (ca.key)", self.directory.display());
-            return Err(CliError::usage(
-                message,
-                "Create one with seachange cert create-ca, or specify its --directory.",
-            ));
+            let remedy = "Create one with seachange cert create-ca, or specify its --directory.";
+            return Err(CliError::usage(message, remedy));
         }
         Authority::open(&path("ca.crt"), &path("ca.key"), now_ms).map_err(usage_error)
     }
@@ -239,11 +231,8 @@ struct CertificateJson<'a> {
 fn show(arguments: &ShowArguments, now_ms: u64) -> anyhow::Result<()> {
     for file in &arguments.files {
         for certificate in Certificate::all_in(file).map_err(usage_error)? {
-            if arguments.json {
-                output::json(&to_json(file, &certificate))?
-            } else {
-                output::line(describe(file, &certificate, now_ms))?
-            }
+            let text = describe(file, &certificate, now_ms);
+            output::json_or_line(arguments.json, &to_json(file, &certificate), text)?;
         }
     }
     Ok(())
@@ -283,11 +272,8 @@ fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
     };
     let mut rows = vec![
         ("file", file.display().to_string()),
-        (
-            "for",
-            format!("{} ({})", output::one_line(&certificate.name), kind(certificate)),
-        ),
-        ("issued by", output::one_line(&certificate.issuer).into_owned()),
+        ("for", format!("{} ({})", certificate.name, kind(certificate))),
+        ("issued by", certificate.issuer.clone()),
         ("", validity),
     ];
     if !certificate.hosts.is_empty() {
@@ -295,12 +281,8 @@ fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
     }
     if !certificate.groups.is_empty() {
         let groups: Vec<&str> = certificate.groups.iter().map(String::as_str).collect();
-        rows.push(("groups", output::one_line(&groups.join(", ")).into_owned()));
+        rows.push(("groups", groups.join(", ")));
     }
     rows.push(("SHA-256", certificate.fingerprint.clone()));
-    let rows: Vec<Vec<String>> = rows
-        .into_iter()
-        .map(|(name, value)| vec![name.to_owned(), value])
-        .collect();
-    output::columns(&rows)
+    output::fields(rows)
 }

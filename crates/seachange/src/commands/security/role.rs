@@ -3,8 +3,8 @@
 use client::wire::{AccessCheck, AccessCheckParameters, RoleRecord};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
-use crate::cli::exit::{CliError, Exit};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
 use crate::cli::output;
 
 /// Commands of `role`.
@@ -12,13 +12,26 @@ use crate::cli::output;
 pub enum Command {
     /// List roles with their grants and holders
     #[command(after_help = "Example:\n  seachange role list")]
-    List(ListArguments),
+    List(ClusterFlags),
     /// Create or update a custom role
     #[command(after_help = SET_HELP)]
-    Set(SetArguments),
+    Set {
+        /// Name of the role
+        role: String,
+        /// Permission to grant; may be repeated
+        #[arg(long = "grant", value_name = "GRANT")]
+        grants: Vec<String>,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Remove a role; its holders lose its grants
     #[command(after_help = "Example:\n  seachange role remove clerk")]
-    Remove(RemoveArguments),
+    Remove {
+        /// Name of the role
+        role: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
     /// Grant a role to a principal or a group
     #[command(
         alias = "give",
@@ -53,34 +66,6 @@ A grant is a permission followed by the names it applies to. A trailing * matche
   administer                   manage access control and read the audit log
   vouch                        forward requests on behalf of other principals, as a gateway does";
 
-/// Flags of `role list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `role set`.
-#[derive(Debug, clap::Args)]
-pub struct SetArguments {
-    /// Name of the role
-    pub role: String,
-    /// Permission to grant; may be repeated
-    #[arg(long = "grant", value_name = "GRANT")]
-    pub grants: Vec<String>,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `role remove`.
-#[derive(Debug, clap::Args)]
-pub struct RemoveArguments {
-    /// Name of the role
-    pub role: String,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 /// Flags of `role grant` and `role revoke`.
 #[derive(Debug, clap::Args)]
 pub struct HolderArguments {
@@ -114,28 +99,21 @@ impl Command {
     /// The cluster rejected the request or did not respond. `check` also fails if the principal lacks the permission.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let (cluster, changed, text) = match self {
-            Command::List(ListArguments { cluster }) => {
-                let list = cluster.admin(&environment)?.roles().await.map_err(explain)?;
-                return if cluster.json {
-                    output::json(&list)
-                } else {
-                    output::line(describe(&list.roles))
-                };
+            Command::List(cluster) => {
+                let list = cluster.admin(&environment)?.roles().await?;
+                return cluster.print(&list, describe(&list.roles));
             }
             Command::Check(arguments) => return check(arguments, &environment).await,
-            Command::Set(SetArguments { role, grants, cluster }) => {
+            Command::Set { role, grants, cluster } => {
                 let text = if grants.is_empty() {
                     format!("{role} grants nothing")
                 } else {
                     format!("{role} grants {}", grants.join(", "))
                 };
-                (
-                    cluster.clone(),
-                    cluster.admin(&environment)?.set_role(&role, grants).await,
-                    text,
-                )
+                let set = cluster.admin(&environment)?.set_role(&role, grants).await;
+                (cluster, set, text)
             }
-            Command::Remove(RemoveArguments { role, cluster }) => {
+            Command::Remove { role, cluster } => {
                 let removed = cluster.admin(&environment)?.remove_role(&role).await;
                 (cluster, removed, format!("removed the role {role}"))
             }
@@ -148,32 +126,19 @@ impl Command {
                 (cluster, taken, format!("{holder} no longer has the role {role}"))
             }
         };
-        let changed = changed.map_err(explain)?;
-        if cluster.json {
-            output::json(&changed)
-        } else {
-            output::line(text)
-        }
+        let changed = changed?;
+        cluster.print(&changed, text)
     }
 }
 
 async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::Result<()> {
-    let CheckArguments {
-        principal,
-        right,
-        groups,
-        cluster,
-    } = arguments;
+    let (cluster, groups) = (arguments.cluster, arguments.groups);
     let request = AccessCheckParameters {
-        principal,
-        right: right.join(" "),
+        principal: arguments.principal,
+        right: arguments.right.join(" "),
         groups: (!groups.is_empty()).then(|| groups.join(",")),
     };
-    let response = cluster
-        .admin(environment)?
-        .check_access(&request)
-        .await
-        .map_err(explain)?;
+    let response = cluster.admin(environment)?.check_access(&request).await?;
     if cluster.json {
         return output::json(&response);
     }
@@ -192,27 +157,19 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
         }
         _ => {
             let reason = format!("no: none of the roles of {principal} grants `{right}`");
-            Err(CliError::new(
-                Exit::Failed,
-                reason,
-                "Run `seachange role list` to see what each role grants.",
-            )
-            .into())
+            Err(CliError::failed(reason, "Run `seachange role list` to see what each role grants.").into())
         }
     }
 }
 
 fn describe(roles: &[RoleRecord]) -> String {
-    let heading = ["role", "grants", "holders"].map(str::to_owned).to_vec();
     let row = |role: &RoleRecord| {
         let grants = if role.grants.is_empty() {
             "nothing".to_owned()
         } else {
             role.grants.join(", ")
         };
-        let holders = output::one_line(&role.holders.join(", ")).into_owned();
-        vec![role.name.clone(), grants, holders]
+        [role.name.clone(), grants, role.holders.join(", ")]
     };
-    let rows: Vec<_> = std::iter::once(heading).chain(roles.iter().map(row)).collect();
-    output::columns(&rows)
+    output::table(["role", "grants", "holders"], roles.iter().map(row))
 }

@@ -5,15 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{AnyChange, CertificateRecord, Stage, TlsInfo, TlsRequest};
+use client::wire::{AnyChange, Stage, TlsInfo, TlsRequest};
 use credentials::Certificate;
 use environment::Environment;
 use machine::PlanSecurity;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
-use crate::cli::home;
-use crate::cli::output;
+use crate::cli::{home, output};
 
 /// Poll interval while waiting for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -23,10 +22,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 pub enum Command {
     /// Show the TLS settings and each member's certificate
     #[command(after_help = "Example:\n  seachange tls show")]
-    Show(ShowArguments),
+    Show(ClusterFlags),
     /// Require TLS once all members and clients use it
     #[command(after_help = REQUIRE_HELP)]
-    Require(RequireArguments),
+    Require {
+        /// List the members and clients that would be rejected, without changing anything
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        change: ChangeArguments,
+    },
     /// Accept plaintext connections again
     #[command(alias = "relax", after_help = "Example:\n  seachange tls allow-plaintext")]
     AllowPlaintext(ChangeArguments),
@@ -45,23 +50,6 @@ Examples:
 
 The change waits while any member or client has connected without TLS in the last minute. It can be reverted until it is
 finalized: run seachange change revert or seachange change finalize with the printed id.";
-
-/// Flags of `tls show`.
-#[derive(Debug, clap::Args)]
-pub struct ShowArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `tls require`.
-#[derive(Debug, clap::Args)]
-pub struct RequireArguments {
-    /// List the members and clients that would be rejected, without changing anything
-    #[arg(long)]
-    pub dry_run: bool,
-    #[command(flatten)]
-    pub change: ChangeArguments,
-}
 
 /// Flags shared by all commands that change the TLS settings.
 #[derive(Debug, clap::Args)]
@@ -91,11 +79,9 @@ impl Command {
     /// be rejected.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::Show(ShowArguments { cluster }) => show(&cluster, &environment).await,
-            Command::Require(RequireArguments { dry_run: true, change }) => {
-                dry_run(&change.cluster, &environment).await
-            }
-            Command::Require(RequireArguments { change, .. }) => change.submit(&environment, only(true)).await,
+            Command::Show(cluster) => show(&cluster, &environment).await,
+            Command::Require { dry_run: true, change } => dry_run(&change.cluster, &environment).await,
+            Command::Require { change, .. } => change.submit(&environment, only(true)).await,
             Command::AllowPlaintext(change) => change.submit(&environment, only(false)).await,
             Command::Trust(AuthorityArguments { file, change }) => {
                 let pem = credentials::read_text(&file)
@@ -135,13 +121,10 @@ impl ChangeArguments {
             // This is not an error, because a script may apply a setting again after a restore. In release 0.2.0, a
             // restore dropped the setting.
             Err(client::Error::Problem(problem)) if problem.detail.contains(PlanSecurity::UNCHANGED) => {
-                return if cluster.json {
-                    output::json(&serde_json::json!({"unchanged": true}))
-                } else {
-                    output::line("The cluster already has this setting. Nothing was changed.")
-                };
+                let text = "The cluster already has this setting. Nothing was changed.";
+                return cluster.print(&serde_json::json!({"unchanged": true}), text);
             }
-            planned => planned.map_err(explain)?,
+            planned => planned?,
         };
         let change = wait(&admin, environment, planned.change, cluster.json).await?;
         if cluster.json {
@@ -163,7 +146,7 @@ impl ChangeArguments {
 async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
     let mut reported = BTreeSet::new();
     loop {
-        let all = admin.all_changes().await.map_err(explain)?;
+        let all = admin.all_changes().await?;
         let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
             return Err(CliError::failed(format!("change {id} is no longer retained"), "").into());
         };
@@ -182,10 +165,10 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
 
 /// Returns each member's name and TLS status. The status is `None` if the member does not respond.
 async fn query_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsInfo>)>> {
-    let members = admin.members().await.map_err(explain)?.members;
+    let members = admin.members().await?.members;
     let mut all = Vec::new();
     for member in members {
-        let info = admin.at(&member.http_address).map_err(explain)?.tls().await.ok();
+        let info = admin.at(&member.http_address)?.tls().await.ok();
         all.push((member.name, info));
     }
     Ok(all)
@@ -193,7 +176,7 @@ async fn query_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsI
 
 async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let info = admin.tls().await.map_err(explain)?;
+    let info = admin.tls().await?;
     if cluster.json {
         return output::json(&info);
     }
@@ -202,30 +185,27 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     } else {
         "Nodes with a certificate use TLS. They also accept plaintext on loopback or with --insecure-network."
     })?;
-    let heading = ["member", "certificate for", "issued by", "expires"]
-        .map(str::to_owned)
-        .to_vec();
+    let heading = ["member", "certificate for", "issued by", "expires"];
     let row = |(name, info): (String, Option<TlsInfo>)| {
         let (hosts, issuer, expires) = match info.map(|info| info.certificate) {
             None => ("(no response)".to_owned(), String::new(), String::new()),
             Some(None) => ("(none)".to_owned(), String::new(), String::new()),
             Some(Some(own)) => (own.hosts.join(", "), own.issuer, output::date(own.expires_ms)),
         };
-        vec![name, hosts, output::one_line(&issuer).into_owned(), expires]
+        [name, hosts, issuer, expires]
     };
     let rows = query_members(&admin).await?.into_iter().map(row);
-    output::line(output::columns(
-        &std::iter::once(heading).chain(rows).collect::<Vec<_>>(),
-    ))?;
-    let heading = ["trusted CA", "expires", "SHA-256"].map(str::to_owned).to_vec();
-    let row = |authority: &CertificateRecord| {
-        let name = output::one_line(&authority.name).into_owned();
-        vec![name, output::date(authority.expires_ms), authority.fingerprint.clone()]
-    };
-    let rows: Vec<_> = std::iter::once(heading)
-        .chain(info.authorities.iter().map(row))
-        .collect();
-    output::line(format!("\n{}", output::columns(&rows)))
+    output::line(output::table(heading, rows))?;
+    let rows = info.authorities.into_iter();
+    let rows = rows.map(|authority| {
+        [
+            authority.name,
+            output::date(authority.expires_ms),
+            authority.fingerprint,
+        ]
+    });
+    let table = output::table(["trusted CA", "expires", "SHA-256"], rows);
+    output::line(format!("\n{table}"))
 }
 
 async fn dry_run(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
@@ -236,11 +216,8 @@ async fn dry_run(cluster: &ClusterFlags, environment: &Environment) -> anyhow::R
         };
         let clients = info.plaintext.iter();
         let clients = clients.map(|client| {
-            format!(
-                "\n  client {} connected without TLS {} s ago",
-                client.host,
-                client.ago_ms / 1000
-            )
+            let (host, seconds) = (&client.host, client.ago_ms / 1000);
+            format!("\n  client {host} connected without TLS {seconds} s ago")
         });
         Some(format!("{name}: {}{}", info.against_only?, clients.collect::<String>()))
     });

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use client::wire::{TokenRecord, TokenRequest};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::{output, quantity, secret_file};
+use crate::cli::{home, output, quantity, secret_file};
 
 /// Commands of `token`.
 #[derive(Debug, clap::Subcommand)]
@@ -18,10 +17,15 @@ pub enum Command {
     Create(CreateArguments),
     /// List the tokens that the cluster accepts
     #[command(after_help = "Example:\n  seachange token list")]
-    List(ListArguments),
+    List(ClusterFlags),
     /// Revoke a token on all nodes
     #[command(after_help = "Example:\n  seachange token revoke 0123456789abcdef")]
-    Revoke(RevokeArguments),
+    Revoke {
+        /// Token id, as shown by `token list`
+        id: String,
+        #[command(flatten)]
+        cluster: ClusterFlags,
+    },
 }
 
 const CREATE_HELP: &str = "\
@@ -48,22 +52,6 @@ pub struct CreateArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `token list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
-/// Flags of `token revoke`.
-#[derive(Debug, clap::Args)]
-pub struct RevokeArguments {
-    /// Token id, as shown by `token list`
-    pub id: String,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 impl Command {
     /// Runs the command.
     ///
@@ -72,55 +60,36 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Create(arguments) => create(arguments, &environment).await,
-            Command::List(ListArguments { cluster }) => {
-                let list = cluster.admin(&environment)?.tokens().await.map_err(explain)?;
-                if cluster.json {
-                    output::json(&list)
-                } else {
-                    output::line(describe(&list.tokens, environment.clock.wall_ms()))
-                }
+            Command::List(cluster) => {
+                let list = cluster.admin(&environment)?.tokens().await?;
+                cluster.print(&list, describe(&list.tokens, environment.clock.wall_ms()))
             }
-            Command::Revoke(RevokeArguments { id, cluster }) => {
-                let revoked = cluster.admin(&environment)?.revoke_token(&id).await.map_err(explain)?;
-                if cluster.json {
-                    output::json(&revoked)
-                } else {
-                    output::line(format!("revoked token {id}"))
-                }
+            Command::Revoke { id, cluster } => {
+                let revoked = cluster.admin(&environment)?.revoke_token(&id).await?;
+                cluster.print(&revoked, format!("revoked token {id}"))
             }
         }
     }
 }
 
 async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow::Result<()> {
-    let CreateArguments {
-        principal,
-        roles,
-        expires,
-        write,
-        cluster,
-    } = arguments;
+    let (roles, expires) = (arguments.roles, arguments.expires);
+    let (write, cluster) = (arguments.write, arguments.cluster);
     secret_file::check(write.as_deref())?;
-    let principal = principal.or_else(|| roles.first().cloned()).unwrap_or_default();
+    let principal = arguments.principal.or_else(|| roles.first().cloned());
     let now_ms = environment.clock.wall_ms();
     let expires_at_ms = expires.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1000)));
     if expires == Some(0) {
-        return Err(CliError::usage(
-            "--expires must be greater than zero",
-            "Omit --expires, or specify a longer lifetime.",
-        )
-        .into());
+        let what = "--expires must be greater than zero";
+        let remedy = "Omit --expires, or specify a longer lifetime.";
+        return Err(CliError::usage(what, remedy).into());
     }
     let request = TokenRequest {
-        principal,
+        principal: principal.unwrap_or_default(),
         roles,
         expires_at_ms,
     };
-    let created = cluster
-        .admin(environment)?
-        .create_token(&request)
-        .await
-        .map_err(explain)?;
+    let created = cluster.admin(environment)?.create_token(&request).await?;
     if cluster.json {
         output::json(&created)
     } else {
@@ -129,16 +98,14 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
 }
 
 fn describe(tokens: &[TokenRecord], now_ms: u64) -> String {
-    let heading = ["id", "principal", "created", "expires"].map(str::to_owned).to_vec();
     let row = |token: &TokenRecord| {
         let expires = match token.expires_at_ms {
             None => "never".to_owned(),
             Some(expires) if expires <= now_ms => format!("EXPIRED on {}", output::date(expires)),
             Some(expires) => output::date(expires),
         };
-        let principal = output::one_line(&token.principal).into_owned();
-        vec![token.id.clone(), principal, output::date(token.made_ms), expires]
+        let created = output::date(token.made_ms);
+        [token.id.clone(), token.principal.clone(), created, expires]
     };
-    let rows: Vec<_> = std::iter::once(heading).chain(tokens.iter().map(row)).collect();
-    output::columns(&rows)
+    output::table(["id", "principal", "created", "expires"], tokens.iter().map(row))
 }

@@ -9,11 +9,10 @@ use environment::{Disk, Environment};
 use store::snapshot::{Reader, SNAPSHOT_FILE, STREAMS_DIRECTORY};
 use store::{durable, streams};
 
-use crate::cli::connection::{ClusterFlags, Probe, explain};
+use crate::cli::connection::{ClusterFlags, Probe};
 use crate::cli::exit::CliError;
 use crate::cli::home;
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
 
 /// Flags of `backup`.
 #[derive(Debug, clap::Args)]
@@ -42,7 +41,7 @@ impl Arguments {
     /// fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let Backup { snapshot, rows } = take(&self.to, &self.cluster, &environment).await?;
-        let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
+        let status = self.cluster.admin(&environment)?.status().await?;
         if !status.served_at.is_empty() {
             output::progress(format!(
                 "Another cluster has taken over from this one, and serves at {}: this backup contains only the \
@@ -91,23 +90,17 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     let waiting = Progress::new(None, cluster.json);
     waiting.show(0, || "requesting a snapshot".to_owned());
     let at = cluster.serving(environment).await?;
-    let admin = cluster
-        .admin_with_timeout(environment, SNAPSHOT_TIME_MAX)?
-        .at(&at)
-        .map_err(explain)?;
+    let admin = cluster.admin_with_timeout(environment, SNAPSHOT_TIME_MAX)?.at(&at)?;
     let created = cluster.with_probe(Probe::HasLeader, &at, environment, admin.snapshot());
     let (address, snapshot) = created.await?;
     waiting.clear();
-    let node = cluster.admin(environment)?.at(address).map_err(explain)?;
+    let node = cluster.admin(environment)?.at(address)?;
     let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();
     let progress = Progress::new(Some(total), cluster.json);
     let mut copied = 0;
     for file in &snapshot.files {
         copy(disk, to, &file.name, file.bytes, async |at| {
-            let chunk = node
-                .snapshot_chunk(snapshot.index, &file.name, at)
-                .await
-                .map_err(explain)?;
+            let chunk = node.snapshot_chunk(snapshot.index, &file.name, at).await?;
             copied += chunk.len() as u64;
             progress.show(copied, || {
                 format!("copied {} of {} bytes", output::grouped(copied), output::grouped(total))
@@ -163,11 +156,7 @@ fn local_path(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
         [STREAMS_DIRECTORY, stream, segment] if plain(stream) && plain(segment) => {
             Ok(to.join(STREAMS_DIRECTORY).join(stream).join(segment))
         }
-        _ => Err(CliError::failed(
-            format!("the node listed the file {name:?}, which is not a valid snapshot file name"),
-            "",
-        )
-        .into()),
+        _ => anyhow::bail!("the node listed the file {name:?}, which is not a valid snapshot file name"),
     }
 }
 
@@ -177,17 +166,12 @@ fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
     let header = reader.header().clone();
     let sums = reader.rows(|_, _, _| Ok::<(), store::snapshot::Error>(()))?;
     let absent = streams::missing(disk, &to.join(STREAMS_DIRECTORY), &header.streams)?;
-    match absent.first() {
-        None => Ok(sums.rows),
-        Some((stream, segment)) => Err(CliError::failed(
-            format!(
-                "the copy of stream {stream} from offset {} does not match the node's data",
-                segment.base
-            ),
-            "Run the backup again.",
-        )
-        .into()),
+    if let Some((stream, segment)) = absent.first() {
+        let offset = segment.base;
+        let what = format!("the copy of stream {stream} from offset {offset} does not match the node's data");
+        return Err(CliError::failed(what, "Run the backup again.").into());
     }
+    Ok(sums.rows)
 }
 
 #[cfg(test)]

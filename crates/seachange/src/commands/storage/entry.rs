@@ -1,9 +1,8 @@
 //! `seachange entry`: skips log entries that crash the server, and lists the skipped ones.
 
-use client::wire::SkippedEntry;
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::commands::cluster::status;
@@ -16,7 +15,7 @@ pub enum Command {
     Skip(SkipArguments),
     /// List the entries that were skipped
     #[command(after_help = "Example:\n  seachange entry skipped")]
-    Skipped(SkippedArguments),
+    Skipped(ClusterFlags),
 }
 
 const SKIP_HELP: &str = "\
@@ -44,13 +43,6 @@ pub struct SkipArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `entry skipped`.
-#[derive(Debug, clap::Args)]
-pub struct SkippedArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
-
 impl Command {
     /// Runs the subcommand.
     ///
@@ -59,7 +51,7 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Skip(arguments) => skip(arguments, environment).await,
-            Command::Skipped(arguments) => skipped(arguments, environment).await,
+            Command::Skipped(cluster) => skipped(cluster, environment).await,
         }
     }
 }
@@ -67,7 +59,7 @@ impl Command {
 async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Result<()> {
     let SkipArguments { entry, reason, .. } = arguments;
     let admin = arguments.cluster.admin(&environment)?;
-    let known = admin.skipped_entries().await.map_err(explain)?.entries;
+    let known = admin.skipped_entries().await?.entries;
     let is_decided = known.iter().any(|skipped| skipped.entry == entry);
     if !arguments.even_if_applied
         && !is_decided
@@ -89,36 +81,33 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
              rebuild that node, add --even-if-applied.";
         return Err(CliError::failed(what, remedy).into());
     }
-    let decided = admin.skip_entry(entry, Some(reason)).await.map_err(explain)?;
-    if arguments.cluster.json {
-        return output::json(&decided);
-    }
-    output::line(format!(
+    let decided = admin.skip_entry(entry, Some(reason)).await?;
+    let text = format!(
         "every node skips entry {}, as recorded by entry {}; its commands return entry_skipped",
         output::grouped(entry),
         output::grouped(decided.index)
-    ))
+    );
+    arguments.cluster.print(&decided, text)
 }
 
-async fn skipped(arguments: SkippedArguments, environment: Environment) -> anyhow::Result<()> {
-    let admin = arguments.cluster.admin(&environment)?;
-    let list = admin.skipped_entries().await.map_err(explain)?;
-    if arguments.cluster.json {
+async fn skipped(cluster: ClusterFlags, environment: Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(&environment)?;
+    let list = admin.skipped_entries().await?;
+    if cluster.json {
         return output::json(&list);
     }
     if list.entries.is_empty() {
         return output::line("No entries have been skipped.");
     }
     let heading = ["entry", "decided by", "commands", "bytes' SHA-256", "reason"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(list.entries.iter().map(|skipped: &SkippedEntry| {
-        vec![
+    let rows = list.entries.iter().map(|skipped| {
+        [
             output::grouped(skipped.entry),
             output::grouped(skipped.decided_by),
             skipped.commands.map_or_else(|| "none".to_owned(), output::grouped),
             skipped.digest.chars().take(12).collect(),
             skipped.reason.clone(),
         ]
-    }));
-    output::line(output::columns(&rows))
+    });
+    output::line(output::table(heading, rows))
 }

@@ -6,8 +6,7 @@ use environment::Environment;
 use serde_json::json;
 
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::output;
+use crate::cli::{home, output};
 
 /// Flags of `rebuild`.
 #[derive(Debug, clap::Args)]
@@ -34,12 +33,10 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         node::request_rebuild(&environment.disk, &self.data, "an operator asked for it")
             .map_err(|error| CliError::failed(error.to_string(), ""))?;
-        if self.json {
-            return output::json(&json!({"data": self.data, "rebuild": true}));
-        }
-        output::line(format!(
+        let text = format!(
             "the node in {} will rebuild its data from the other members at its next start",
             self.data.display()
-        ))
+        );
+        output::json_or_line(self.json, &json!({"data": self.data, "rebuild": true}), text)
     }
 }

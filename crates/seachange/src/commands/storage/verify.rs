@@ -33,25 +33,13 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin_with_timeout(&environment, VERIFY_TIME_MAX)?;
         let at = self.cluster.at.first().map_or("", String::as_str);
-        let verified = self
-            .cluster
-            .with_probe(Probe::Alive, at, &environment, admin.verify())
-            .await?;
+        let verified = self.cluster.with_probe(Probe::Alive, at, &environment, admin.verify());
+        let verified = verified.await?;
         let problems = verified.troubles.join("; ");
-        if self.cluster.json {
-            output::json(&verified)?;
-        } else {
-            output::line(describe(&verified))?;
-        }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(CliError::failed(
-                problems,
-                "See docs/runbooks/diverged-node.md for how to handle diverged nodes.",
-            )
-            .into())
-        }
+        self.cluster.print(&verified, describe(&verified))?;
+        let remedy = "See docs/runbooks/diverged-node.md for how to handle diverged nodes.";
+        anyhow::ensure!(problems.is_empty(), CliError::failed(problems, remedy));
+        Ok(())
     }
 }
 

@@ -6,8 +6,6 @@ use client::Admin;
 use client::wire::{Code, CommitRequest};
 use environment::{Environment, Instant};
 
-use crate::cli::connection::explain;
-
 /// The number of processed events after which a commit is due.
 const COMMIT_EVENTS: u64 = 1000;
 /// The maximum time that a commit waits for more events.
@@ -48,7 +46,7 @@ impl Bookmark {
         let known = match admin.consumer(stream, name).await {
             Ok(record) => Some(record),
             Err(error) if error.code() == Code::UnknownConsumer => None,
-            Err(error) => return Err(explain(error).into()),
+            Err(error) => return Err(error.into()),
         };
         Ok(Bookmark {
             environment: environment.clone(),
@@ -108,7 +106,7 @@ impl Bookmark {
             reset: false,
         };
         let committed = self.admin.commit_consumer(&self.stream, &self.name, &commit).await;
-        committed.map_err(explain)?;
+        committed?;
         self.committed = Some(done.next);
         self.uncommitted = None;
         Ok(())

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use client::wire::{CommitRequest, ConsumerRecord};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 
@@ -28,7 +28,13 @@ pub enum Command {
     Reset(ResetArguments),
     /// Pin a consumer to an event version; events of later versions are downcast to it
     #[command(after_help = "Example:\n  seachange consumer pin ledger.transfers audit --event-version 1")]
-    Pin(PinArguments),
+    Pin {
+        #[command(flatten)]
+        named: NamedArguments,
+        /// Event version that the consumer understands
+        #[arg(long, value_name = "VERSION")]
+        event_version: u16,
+    },
     /// Unpin a consumer, so that it receives events as they were emitted
     #[command(after_help = "Example:\n  seachange consumer unpin ledger.transfers audit")]
     Unpin(NamedArguments),
@@ -81,16 +87,6 @@ pub struct ResetArguments {
     pub to: Target,
 }
 
-/// Flags of `consumer pin`.
-#[derive(Debug, clap::Args)]
-pub struct PinArguments {
-    #[command(flatten)]
-    pub named: NamedArguments,
-    /// Event version that the consumer understands
-    #[arg(long, value_name = "VERSION")]
-    pub event_version: u16,
-}
-
 /// A position in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
@@ -128,7 +124,7 @@ impl Command {
             Command::Show(arguments) => show(arguments, environment).await,
             Command::Commit(arguments) => commit(arguments, environment).await,
             Command::Reset(arguments) => reset(arguments, environment).await,
-            Command::Pin(PinArguments { named, event_version }) => pin(named, Some(event_version), environment).await,
+            Command::Pin { named, event_version } => pin(named, Some(event_version), environment).await,
             Command::Unpin(named) => pin(named, None, environment).await,
             Command::Remove(arguments) => remove(arguments, environment).await,
         }
@@ -137,20 +133,14 @@ impl Command {
 
 async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    let mut consumers = admin.consumers().await.map_err(explain)?.consumers;
+    let mut consumers = admin.consumers().await?.consumers;
     if let Some(stream) = &arguments.stream {
         consumers.retain(|consumer| consumer.stream == *stream);
     }
-    if arguments.cluster.json {
-        return consumers.iter().try_for_each(output::json);
-    }
-    if consumers.is_empty() {
-        return output::line("There are no consumers: `seachange tail STREAM --consumer NAME` creates one.");
-    }
+    let if_empty = "There are no consumers: `seachange tail STREAM --consumer NAME` creates one.";
     let heading = ["stream", "consumer", "offset", "lag", "missed", "events", "last commit"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(consumers.iter().map(|consumer| {
-        vec![
+    arguments.cluster.print_list(&consumers, if_empty, heading, |consumer| {
+        [
             consumer.stream.clone(),
             consumer.name.clone(),
             output::grouped(consumer.offset),
@@ -159,8 +149,7 @@ async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Res
             pinned_to(consumer),
             ago(consumer, &environment),
         ]
-    }));
-    output::line(output::columns(&rows))
+    })
 }
 
 fn pinned_to(consumer: &ConsumerRecord) -> String {
@@ -183,7 +172,7 @@ fn ago(consumer: &ConsumerRecord, environment: &Environment) -> String {
 async fn show(arguments: NamedArguments, environment: Environment) -> anyhow::Result<()> {
     let NamedArguments { stream, name, cluster } = arguments;
     let admin = cluster.admin(&environment)?;
-    let consumer = admin.consumer(&stream, &name).await.map_err(explain)?;
+    let consumer = admin.consumer(&stream, &name).await?;
     if cluster.json {
         return output::json(&consumer);
     }
@@ -223,7 +212,7 @@ async fn reset(arguments: ResetArguments, environment: Environment) -> anyhow::R
         Target::At(offset) => offset,
         target @ (Target::Start | Target::End) => {
             let admin = named.cluster.admin(&environment)?;
-            let streams = admin.streams().await.map_err(explain)?.streams;
+            let streams = admin.streams().await?.streams;
             let Some(stream) = streams.iter().find(|stream| stream.name == named.stream) else {
                 let what = format!("there is no stream {:?}", named.stream);
                 return Err(CliError::failed(what, "seachange app show APP lists streams.").into());
@@ -246,23 +235,18 @@ async fn reset(arguments: ResetArguments, environment: Environment) -> anyhow::R
 async fn put(named: NamedArguments, commit: CommitRequest, environment: &Environment) -> anyhow::Result<()> {
     let NamedArguments { stream, name, cluster } = named;
     let admin = cluster.admin(environment)?;
-    let committed = admin.commit_consumer(&stream, &name, &commit).await.map_err(explain)?;
-    if cluster.json {
-        return output::json(&committed);
-    }
-    output::line(format!(
+    let committed = admin.commit_consumer(&stream, &name, &commit).await?;
+    let text = format!(
         "consumer {name} of stream {stream} is at offset {}, since index {}",
         committed.offset, committed.index
-    ))
+    );
+    cluster.print(&committed, text)
 }
 
 async fn pin(named: NamedArguments, event_version: Option<u16>, environment: Environment) -> anyhow::Result<()> {
     let NamedArguments { stream, name, cluster } = named;
     let admin = cluster.admin(&environment)?;
-    let pinned = admin
-        .pin_consumer(&stream, &name, event_version)
-        .await
-        .map_err(explain)?;
+    let pinned = admin.pin_consumer(&stream, &name, event_version).await?;
     if cluster.json {
         return output::json(&pinned);
     }
@@ -277,14 +261,12 @@ async fn pin(named: NamedArguments, event_version: Option<u16>, environment: Env
 async fn remove(arguments: NamedArguments, environment: Environment) -> anyhow::Result<()> {
     let NamedArguments { stream, name, cluster } = arguments;
     let admin = cluster.admin(&environment)?;
-    let removed = admin.remove_consumer(&stream, &name).await.map_err(explain)?;
-    if cluster.json {
-        return output::json(&removed);
-    }
-    output::line(format!(
+    let removed = admin.remove_consumer(&stream, &name).await?;
+    let text = format!(
         "consumer {name} of stream {stream} was removed at index {}",
         removed.index
-    ))
+    );
+    cluster.print(&removed, text)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use client::wire::ConsumerRecord;
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// Commands of `stream`.
@@ -11,7 +11,7 @@ use crate::cli::output;
 pub enum Command {
     /// List streams with their start and end offsets, and their size on the responding node
     #[command(after_help = "Example:\n  seachange stream list --json")]
-    List(ListArguments),
+    List(ClusterFlags),
     /// Permanently delete the events before an offset
     #[command(after_help = TRIM_HELP)]
     Trim(TrimArguments),
@@ -24,13 +24,6 @@ Example:
 Events before the offset can no longer be read on any node. Disk space is reclaimed in whole segment files.
 A consumer positioned before the offset misses its unread events; `seachange consumer list` shows how many.
 To trim streams automatically, start the nodes with --stream-retain-bytes or --stream-retain-hours.";
-
-/// Flags of `stream list`.
-#[derive(Debug, clap::Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
 
 /// Flags of `stream trim`.
 #[derive(Debug, clap::Args)]
@@ -51,43 +44,27 @@ impl Command {
     /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::List(arguments) => list(arguments, environment).await,
+            Command::List(cluster) => list(cluster, environment).await,
             Command::Trim(arguments) => trim(arguments, environment).await,
         }
     }
 }
 
-async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Result<()> {
-    let admin = arguments.cluster.admin(&environment)?;
-    let streams = admin.streams().await.map_err(explain)?.streams;
-    if arguments.cluster.json {
-        return streams.iter().try_for_each(output::json);
-    }
-    if streams.is_empty() {
-        return output::line("There are no streams. An application declares its streams in its manifest.");
-    }
+async fn list(cluster: ClusterFlags, environment: Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(&environment)?;
+    let streams = admin.streams().await?.streams;
+    let if_empty = "There are no streams. An application declares its streams in its manifest.";
     let heading = ["stream", "start", "end", "events", "bytes", "files"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(streams.iter().map(|stream| {
-        let numbers = [
-            stream.start,
-            stream.end,
-            stream.end.saturating_sub(stream.start),
-            stream.bytes,
-            stream.segments,
-        ];
-        let numbers = numbers.iter().map(|number| output::grouped(*number));
-        std::iter::once(stream.name.clone()).chain(numbers).collect()
-    }));
-    output::line(output::columns(&rows))
+    cluster.print_list(&streams, if_empty, heading, |stream| {
+        let [start, end, bytes, files] = [stream.start, stream.end, stream.bytes, stream.segments].map(output::grouped);
+        let events = output::grouped(stream.end.saturating_sub(stream.start));
+        [stream.name.clone(), start, end, events, bytes, files]
+    })
 }
 
 async fn trim(arguments: TrimArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    let trimmed = admin
-        .trim_stream(&arguments.stream, arguments.before)
-        .await
-        .map_err(explain)?;
+    let trimmed = admin.trim_stream(&arguments.stream, arguments.before).await?;
     if arguments.cluster.json {
         return output::json(&trimmed);
     }

@@ -6,7 +6,7 @@ use environment::{Environment, timeout};
 use futures::{FutureExt, select_biased};
 
 use super::bookmark::Bookmark;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::interrupt::{interrupted, unless_interrupted};
 use crate::cli::output;
 
@@ -84,7 +84,7 @@ impl Arguments {
     async fn print(&self, mut events: Events) -> anyhow::Result<()> {
         let mut left = self.limit.unwrap_or(u64::MAX);
         while left > 0
-            && let Some(event) = events.next().await.map_err(explain)?
+            && let Some(event) = events.next().await?
         {
             left -= 1;
             self.show(&event)?;
@@ -136,7 +136,7 @@ impl Arguments {
                     Err(_) => continue,
                 },
             };
-            let Some(event) = next.map_err(explain)? else {
+            let Some(event) = next? else {
                 break;
             };
             left -= 1;

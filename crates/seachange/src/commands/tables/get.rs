@@ -3,7 +3,7 @@
 use client::wire::Consistency;
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// Flags of `get`.
@@ -61,10 +61,9 @@ impl Arguments {
         let consistency = self.freshness.consistency();
         if let Some(field) = &self.blob {
             let read = admin.get_blob((&self.app, &self.table), &self.key, field, consistency);
-            return output::bytes(&read.await.map_err(explain)?);
+            return output::bytes(&read.await?);
         }
-        let response = admin.get_row(&self.app, &self.table, &self.key, consistency).await;
-        let response = response.map_err(explain)?;
+        let response = admin.get_row(&self.app, &self.table, &self.key, consistency).await?;
         if self.cluster.json {
             return output::json(&response);
         }

@@ -5,7 +5,7 @@ use client::wire::{IndexRowsParameters, Row, Rows, RowsParameters};
 use environment::Environment;
 
 use super::get::Freshness;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 
@@ -80,7 +80,7 @@ impl Arguments {
         loop {
             let page = self.page(&admin, &mut parameters, left).await?;
             for row in page.rows.iter().filter(|row| self.matches_prefix(row)) {
-                self.print(row)?;
+                output::row(self.cluster.json, row)?;
             }
             left = left.saturating_sub(page.rows.len() as u64);
             let last = page.rows.last().filter(|last| page.more && self.matches_prefix(last));
@@ -106,9 +106,10 @@ impl Arguments {
         };
         loop {
             parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
-            let page = admin.scan_index(&self.app, (&self.table, index), &parameters).await;
-            let page = page.map_err(explain)?;
-            page.rows.iter().try_for_each(|row| self.print(row))?;
+            let page = admin.scan_index(&self.app, (&self.table, index), &parameters).await?;
+            page.rows
+                .iter()
+                .try_for_each(|row| output::row(self.cluster.json, row))?;
             left = left.saturating_sub(page.rows.len() as u64);
             if page.next.is_none() {
                 return Ok(());
@@ -124,7 +125,7 @@ impl Arguments {
     async fn page(&self, admin: &Admin, parameters: &mut RowsParameters, left: u64) -> anyhow::Result<Rows> {
         parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
         let rows = admin.scan_rows(&self.app, &self.table, parameters).await;
-        Ok(rows.map_err(explain)?)
+        Ok(rows?)
     }
 
     /// Returns whether the row matches `--prefix`. Later pages are requested by key range rather than by prefix, and
@@ -150,13 +151,6 @@ impl Arguments {
             parameters.end = parameters.end.take().or(prefix.as_deref().and_then(prefix_upper_bound));
         }
         Ok(())
-    }
-
-    fn print(&self, row: &Row) -> anyhow::Result<()> {
-        if self.cluster.json {
-            return output::json(row);
-        }
-        output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))
     }
 
     fn print_truncation_notice(&self) {

@@ -1,11 +1,10 @@
 //! `seachange watch`: prints the rows of a table, followed by every change to them.
 
-use client::Admin;
-use client::RowChanges;
 use client::wire::{Code, RowChange, RowChangesParameters};
+use client::{Admin, RowChanges};
 use environment::Environment;
 
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 
 /// Flags of `watch`.
@@ -52,18 +51,12 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         if self.disable_feed {
-            let switched = admin
-                .switch_feed(&self.app, &self.table, false)
-                .await
-                .map_err(explain)?;
-            return if self.cluster.json {
-                output::json(&switched)
-            } else {
-                output::line(format!(
-                    "Disabled the feed of table {}. Its changes are no longer retained.",
-                    self.table
-                ))
-            };
+            let switched = admin.switch_feed(&self.app, &self.table, false).await?;
+            let text = format!(
+                "Disabled the feed of table {}. Its changes are no longer retained.",
+                self.table
+            );
+            return self.cluster.print(&switched, text);
         }
         let mut changes = self.changes(&admin);
         let mut next = changes.next().await;
@@ -71,11 +64,11 @@ impl Arguments {
         // missed.
         let begins = self.from.is_none() && self.cursor.is_none();
         if begins && next.as_ref().is_err_and(|error| error.code() == Code::FeedOff) {
-            admin.switch_feed(&self.app, &self.table, true).await.map_err(explain)?;
+            admin.switch_feed(&self.app, &self.table, true).await?;
             changes = self.changes(&admin);
             next = changes.next().await;
         }
-        while let Some(change) = next.map_err(explain)? {
+        while let Some(change) = next? {
             self.print(&change)?;
             next = changes.next().await;
         }
@@ -100,10 +93,8 @@ impl Arguments {
             return Ok(());
         };
         let document = row.document.as_ref().map(|(_, document)| output::text(document));
-        let command = change
-            .by
-            .as_ref()
-            .map(|by| format!("\t{}", output::one_line(&by.command)));
+        let command = change.by.as_ref().map(|by| output::one_line(&by.command));
+        let command = command.map(|command| format!("\t{command}"));
         output::line(format!(
             "{}\t{}\t{}{}",
             change.index,

@@ -130,39 +130,28 @@ enum Step {
 async fn proceed_without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
     let WithoutArguments { change, nodes, cluster } = arguments;
     let names = nodes.join(" and ");
-    let result = cluster.admin(&environment)?.proceed_without(change, nodes).await;
-    let result = result.map_err(explain)?;
-    if cluster.json {
-        output::json(&result)
-    } else {
-        output::line(format!("change {change} proceeds without {names}"))
-    }
+    let result = cluster.admin(&environment)?.proceed_without(change, nodes).await?;
+    cluster.print(&result, format!("change {change} proceeds without {names}"))
 }
 
 async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
     if arguments.cluster.json && !arguments.all {
-        let list = admin.changes().await.map_err(explain)?;
+        let list = admin.changes().await?;
         return list.changes.iter().try_for_each(output::json);
     }
     let changes = all(&admin).await?;
-    if arguments.cluster.json {
-        return changes.iter().try_for_each(output::json);
-    }
-    if changes.is_empty() {
-        return output::line("There are no changes yet: `seachange app install DIRECTORY` creates one.");
-    }
-    let mut rows = vec![["change", "of", "stage", "waits for"].map(str::to_owned).to_vec()];
-    rows.extend(changes.into_iter().map(|change| {
-        let waits = change.blockers.into_iter().next().map(|blocker| blocker.what);
-        vec![
+    let if_empty = "There are no changes yet: `seachange app install DIRECTORY` creates one.";
+    let heading = ["change", "of", "stage", "waits for"];
+    arguments.cluster.print_list(&changes, if_empty, heading, |change| {
+        let waits = change.blockers.first().map(|blocker| blocker.what.clone());
+        [
             change.id.to_string(),
-            change.subject,
+            change.subject.clone(),
             change.stage.to_string(),
             waits.unwrap_or_default(),
         ]
-    }));
-    output::line(output::columns(&rows))
+    })
 }
 
 /// Returns the changes of every kind. A node of the first release has only application changes.
@@ -171,10 +160,10 @@ async fn all(admin: &Admin) -> anyhow::Result<Vec<AnyChange>> {
         Ok(list) => Ok(list.changes),
         // A node of the first release parses "all" as a change id, and rejects it.
         Err(error) if matches!(error.code(), Code::Malformed | Code::NotFound | Code::UnknownChange) => {
-            let list = admin.changes().await.map_err(explain)?;
+            let list = admin.changes().await?;
             Ok(list.changes.into_iter().map(of_application).collect())
         }
-        Err(error) => Err(explain(error).into()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -208,17 +197,17 @@ async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Res
         Err(error) if error.code() == Code::UnknownChange => {
             return match other(&admin, arguments.change).await? {
                 Some(change) => show_other(&change, arguments.cluster.json),
-                None => Err(explain(error).into()),
+                None => Err(error.into()),
             };
         }
-        found => found.map_err(explain)?,
+        found => found?,
     };
     if arguments.cluster.json {
         return output::json(&change);
     }
     output::line(describe(&change, environment.clock.wall_ms()))?;
     if change.stage == Stage::Switched {
-        let warnings = splits::warnings(&admin, &change).await.map_err(explain)?;
+        let warnings = splits::warnings(&admin, &change).await?;
         warnings.iter().for_each(output::progress);
     }
     Ok(())
@@ -339,10 +328,8 @@ pub(crate) fn describe_rehearsal(rehearsal: &RehearsalRecord) -> Vec<String> {
 
 async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
-    if let Some(change) = other(&admin, arguments.change)
-        .await?
-        .filter(|change| change.kind != "application")
-    {
+    let change = other(&admin, arguments.change).await?;
+    if let Some(change) = change.filter(|change| change.kind != "application") {
         return show_other(&change, arguments.cluster.json);
     }
     Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
@@ -378,14 +365,12 @@ async fn step(arguments: StepArguments, step: Step, environment: Environment) ->
     let admin = arguments.cluster.admin(&environment)?;
     let (change, reason) = (arguments.change, arguments.reason);
     let (result, done) = match step {
-        Step::Approve => (admin.approve(change, reason).await.map_err(explain)?, "approved"),
+        Step::Approve => (admin.approve(change, reason).await?, "approved"),
         Step::Revert => (revert(&admin, change, reason).await?, "reverted"),
-        Step::Finalize => (admin.finalize(change, reason).await.map_err(explain)?, "finalized"),
-        Step::Confirm => (admin.confirm(change, reason).await.map_err(explain)?, "confirmed"),
-        Step::Abort => (admin.abort(change, reason).await.map_err(explain)?, "aborted"),
+        Step::Finalize => (admin.finalize(change, reason).await?, "finalized"),
+        Step::Confirm => (admin.confirm(change, reason).await?, "confirmed"),
+        Step::Abort => (admin.abort(change, reason).await?, "aborted"),
     };
-    if arguments.cluster.json {
-        return output::json(&result);
-    }
-    output::line(format!("change {} is {done}, at index {}", result.change, result.index))
+    let text = format!("change {} is {done}, at index {}", result.change, result.index);
+    arguments.cluster.print(&result, text)
 }

@@ -69,11 +69,8 @@ async fn untracked_reason(admin: &Admin, switch: u64) -> Result<Option<String>, 
             "the check requires level {required} and the cluster is at level {level}"
         )));
     }
-    if let Some(raise) = info
-        .raised
-        .iter()
-        .find(|raise| raise.to >= required && raise.from < required)
-    {
+    let enables = |from, to| from < required && required <= to;
+    if let Some(raise) = info.raised.iter().find(|raise| enables(raise.from, raise.to)) {
         return Ok((raise.index > switch).then(|| format!("the change switched before level {required} was enabled")));
     }
     // The cluster discards the oldest ended changes first. If it still has a change that ended before the switch, it

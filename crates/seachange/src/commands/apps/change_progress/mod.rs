@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{Blocker, ChangeRecord, RehearsalRecord, Stage, VerifiedRecord};
+use client::wire::{ChangeRecord, RehearsalRecord, Stage, VerifiedRecord};
 use environment::{Environment, Instant, TimedOut, timeout};
 
 use crate::cli::connection::{explain, reason};
 use crate::cli::exit::{CliError, Exit};
-use crate::cli::output;
-use crate::cli::output::Panel;
+use crate::cli::output::{self, Panel};
 use crate::cli::style::paint_error;
 
 /// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
@@ -84,6 +83,13 @@ impl Watch {
         }
     }
 
+    /// Creates a watch for an installation or upgrade that was just planned, which fails if the change is stuck.
+    #[must_use]
+    pub fn deployment(json: bool, environment: &Environment) -> Watch {
+        let watch = Watch::new(OutputMode::json_if(json), environment);
+        watch.of_planned().give_up_when_stuck()
+    }
+
     /// Makes the watch fail instead of waiting if the change needs intervention, for example because a node cannot run
     /// the new version.
     #[must_use]
@@ -143,11 +149,8 @@ impl Watch {
             }
         }
         let what = format!("the node stopped reporting the progress of change {change}");
-        Err(CliError::failed(
-            what,
-            format!("To resume watching, run: seachange change watch {change}"),
-        )
-        .into())
+        let remedy = format!("To resume watching, run: seachange change watch {change}");
+        Err(CliError::failed(what, remedy).into())
     }
 
     fn stopped(&self, change: u64, error: client::Error) -> CliError {
@@ -189,11 +192,9 @@ impl Watch {
         if self.output_mode != OutputMode::Lines {
             return Ok(());
         }
+        let now = self.environment.clock.now();
         for blocker in &record.blockers {
-            if self
-                .blockers_shown
-                .admit(blocker.node, &blocker.what, self.environment.clock.now())
-            {
+            if self.blockers_shown.admit(blocker.node, &blocker.what, now) {
                 output::line(format!("   waits  {}", output::one_line(&blocker.what)))?;
             }
         }
@@ -213,11 +214,8 @@ pub fn contact_lost(change: u64, error: client::Error) -> CliError {
                 "change {change} is planned, and continues as long as a majority of the voters is running, but \
                      its progress is currently unknown: {cause}"
             );
-            CliError::new(
-                Exit::OutcomeUnknown,
-                what,
-                format!("To check it, run: seachange change watch {change}"),
-            )
+            let remedy = format!("To check it, run: seachange change watch {change}");
+            CliError::new(Exit::OutcomeUnknown, what, remedy)
         }
         Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => stopped,
     }
@@ -226,33 +224,25 @@ pub fn contact_lost(change: u64, error: client::Error) -> CliError {
 /// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
 /// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
 fn stuck(record: &ChangeRecord) -> Option<CliError> {
-    let before_switch = matches!(record.stage, Stage::Preparing | Stage::Ready);
-    if let Some(stuck) = record
-        .rehearsal
-        .as_ref()
-        .and_then(|rehearsal| rehearsal_error(record, rehearsal))
-    {
-        return before_switch.then_some(stuck);
+    if !matches!(record.stage, Stage::Preparing | Stage::Ready) {
+        return None;
     }
-    if let Some(rows) = record
-        .verified
-        .iter()
-        .find(|rows| rows.failed > 0 && !rows.approved && before_switch)
-    {
+    let rehearsal = record.rehearsal.as_ref();
+    if let Some(stuck) = rehearsal.and_then(|rehearsal| rehearsal_error(record, rehearsal)) {
+        return Some(stuck);
+    }
+    if let Some(rows) = record.verified.iter().find(|rows| rows.failed > 0 && !rows.approved) {
         return Some(lossy(record, rows));
     }
-    let unfit = |blocker: &&Blocker| before_switch && blocker.code == "unfit_rows";
-    if let Some(blocker) = record.blockers.iter().find(unfit) {
-        let id = record.id;
+    let id = record.id;
+    if let Some(blocker) = record.blockers.iter().find(|blocker| blocker.code == "unfit_rows") {
         let remedy = format!(
             "The change continues once these rows are fixed: seachange change watch {id}    To abort: seachange \
                  change abort {id}"
         );
-        return Some(
-            CliError::failed(format!("change {id} is blocked: {}", blocker.what), remedy).with_code("change_stuck"),
-        );
+        return Some(stuck_error(format!("change {id} is blocked: {}", blocker.what), remedy));
     }
-    let node = record.readiness.iter().find(|node| before_switch && !node.ready)?;
+    let node = record.readiness.iter().find(|node| !node.ready)?;
     let reason = node.reason.as_deref()?;
     let what = format!(
         "change {} is blocked, because {} cannot run version {} of {}: {reason}",
@@ -260,10 +250,9 @@ fn stuck(record: &ChangeRecord) -> Option<CliError> {
     );
     let remedy = format!(
         "If the module is faulty, abort: seachange change abort {id}    If the node is faulty, fix it, and \
-             follow the change with: seachange change watch {id}",
-        id = record.id
+             follow the change with: seachange change watch {id}"
     );
-    Some(CliError::failed(what, remedy).with_code("change_stuck"))
+    Some(stuck_error(what, remedy))
 }
 
 /// Returns the error for rows that failed verification, which requires a decision by the operator.
@@ -278,11 +267,7 @@ fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> CliError {
             .first()
             .map_or_else(String::new, |row| format!("; the first is {}: {}", row.key, row.why))
     );
-    let remedy = format!(
-        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
-             change abort {id}"
-    );
-    CliError::failed(what, remedy).with_code("change_stuck")
+    stuck_error(what, decision_remedy(id))
 }
 
 /// Returns an error if the rehearsal found nondeterminism, a trap, or more differences than allowed.
@@ -296,7 +281,7 @@ fn rehearsal_error(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
             record.to
         );
         let remedy = format!("To abort, run: seachange change abort {id}");
-        return Some(CliError::failed(what, remedy).with_code("change_stuck"));
+        return Some(stuck_error(what, remedy));
     }
     if rehearsal.approved || rehearsal.passed || (rehearsal.differed <= max && rehearsal.trapped == 0) {
         return None;
@@ -314,11 +299,19 @@ fn rehearsal_error(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
             .first()
             .map_or_else(String::new, |sample| format!("; the first difference: {}", sample.what))
     );
-    let remedy = format!(
+    Some(stuck_error(what, decision_remedy(id)))
+}
+
+fn stuck_error(what: String, remedy: String) -> CliError {
+    CliError::failed(what, remedy).with_code("change_stuck")
+}
+
+/// Returns the commands for a change that waits for the operator's decision.
+fn decision_remedy(id: u64) -> String {
+    format!(
         "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
-             change abort {id}"
-    );
-    Some(CliError::failed(what, remedy).with_code("change_stuck"))
+         change abort {id}"
+    )
 }
 
 /// Strips digits, so that a blocker is recognized as the same one when only its duration or counts change.

@@ -66,12 +66,8 @@ fn stages(stage: Stage, paint: Paint) -> String {
 
 /// Formats the number and the names of the nodes that are ready.
 fn nodes(record: &ChangeRecord) -> String {
-    let ready: Vec<&str> = record
-        .readiness
-        .iter()
-        .filter(|node| node.ready)
-        .map(|node| node.name.as_str())
-        .collect();
+    let ready = record.readiness.iter().filter(|node| node.ready);
+    let ready: Vec<&str> = ready.map(|node| node.name.as_str()).collect();
     let missing = record.blockers.iter().filter(|blocker| blocker.node.is_some()).count();
     let total = ready.len() + missing;
     let bar = bar(ready.len() as u64, total as u64);

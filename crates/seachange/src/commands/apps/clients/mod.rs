@@ -13,7 +13,7 @@ use client::wire::Manifest;
 use environment::Environment;
 
 use super::package::Package;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use model::Model;
@@ -72,11 +72,9 @@ impl Arguments {
             return Ok(without_internal_commands(package.manifest, &package.internal_commands));
         }
         let admin = self.cluster.admin(environment)?;
-        let app = admin.app(&self.app).await.map_err(explain)?;
-        let active = app.versions.into_iter().map(|version| version.manifest);
-        let mut active = active.filter(|manifest| Some(manifest.version) == app.in_force);
-        let found = active.next();
-        let manifest = found.ok_or_else(|| CliError::failed(format!("{} has no active version", self.app), ""))?;
+        let app = admin.app(&self.app).await?;
+        let inactive = || CliError::failed(format!("{} has no active version", self.app), "");
+        let manifest = super::active_version(&app).ok_or_else(inactive)?.manifest.clone();
         let internal = super::timers::internal_commands(&admin, &self.app, manifest.version).await?;
         Ok(without_internal_commands(manifest, &internal))
     }

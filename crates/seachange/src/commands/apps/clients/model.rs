@@ -114,21 +114,17 @@ impl Model {
         let queries = manifest.queries.iter().map(|query| &query.name);
         let mut names = commands.chain(queries).chain([&manifest.application]);
         if let Some(name) = names.find(|name| !is_name(name)) {
-            return Err(CliError::failed(
-                format!("cannot generate a client: the manifest has the invalid name {name:?}"),
-                "Use 1 to 64 of a-z 0-9 - _, starting with a letter.",
-            ));
+            let what = format!("cannot generate a client: the manifest has the invalid name {name:?}");
+            let remedy = "Use 1 to 64 of a-z 0-9 - _, starting with a letter.";
+            return Err(CliError::failed(what, remedy));
         }
         let mut records = Records {
             names: RESERVED.map(str::to_owned).into(),
             ..Records::default()
         };
         records.names.insert(format!("{}Client", pascal(&manifest.application)));
-        let commands = manifest
-            .commands
-            .iter()
-            .map(|command| records.command(command))
-            .collect();
+        let commands = manifest.commands.iter();
+        let commands = commands.map(|command| records.command(command)).collect();
         Ok(Model {
             application: manifest.application.clone(),
             version: manifest.version,
@@ -263,12 +259,8 @@ impl Records {
     }
 
     fn record(&mut self, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
-        let required: BTreeSet<&str> = schema["required"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .collect();
+        let required = schema["required"].as_array().into_iter().flatten();
+        let required: BTreeSet<&str> = required.filter_map(Value::as_str).collect();
         let properties = schema["properties"].as_object().into_iter().flatten();
         let fields: Vec<Field> = properties
             .map(|(key, value)| Field {

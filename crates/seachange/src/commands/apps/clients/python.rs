@@ -23,10 +23,7 @@ pub fn write(model: &Model) -> String {
     comment(&mut out, "#", &model.about);
     out.push('\n');
     out.push_str(COMMON);
-    model
-        .records
-        .iter()
-        .for_each(|record| out.push_str(&dictionary(record)));
+    out.extend(model.records.iter().map(dictionary));
     out.push_str(&format!("\n\nclass {class}Client(_Connection):\n"));
     let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {

@@ -26,7 +26,7 @@ pub fn write(model: &Model) -> String {
     out.push_str(
         "\nuse client::wire::CommandReply;\nuse client::{Client, Error};\nuse serde::{Deserialize, Serialize};\n",
     );
-    model.records.iter().for_each(|record| out.push_str(&structure(record)));
+    out.extend(model.records.iter().map(structure));
     out.push_str(&format!(
         "\n/// Sends commands to the application.\n#[derive(Clone)]\npub struct {class}Client(pub Client);\n\nimpl {class}Client {{\n"
     ));

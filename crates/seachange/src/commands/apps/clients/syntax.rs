@@ -108,9 +108,6 @@ pub fn comment(out: &mut String, mark: &str, text: &str) {
 
 /// Writes a Rust doc comment, in which rustdoc would otherwise render HTML and links.
 pub fn doc_comment(out: &mut String, mark: &str, text: &str) {
-    comment(
-        out,
-        mark,
-        &text.replace('\\', "\\\\").replace('<', "\\<").replace('[', "\\["),
-    );
+    let escaped = text.replace('\\', "\\\\").replace('<', "\\<").replace('[', "\\[");
+    comment(out, mark, &escaped);
 }

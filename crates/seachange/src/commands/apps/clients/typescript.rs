@@ -35,7 +35,7 @@ pub fn write(model: &Model) -> String {
     comment(&mut out, "//", &model.about);
     out.push('\n');
     out.push_str(COMMON);
-    model.records.iter().for_each(|record| out.push_str(&interface(record)));
+    out.extend(model.records.iter().map(interface));
     out.push_str(&format!("\nexport class {class}Client extends Connection {{\n"));
     let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {

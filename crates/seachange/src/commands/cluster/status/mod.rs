@@ -10,7 +10,6 @@ use environment::Environment;
 use super::health;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
-use crate::cli::output;
 use view::View;
 
 /// Flags of `status`.
@@ -36,11 +35,7 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let view = View::gather(&admin, &environment).await?;
-        if self.cluster.json {
-            output::json(&view)?;
-        } else {
-            output::line(text::describe(&view))?;
-        }
+        self.cluster.print(&view, text::describe(&view))?;
         if self.check && !view.ok {
             return Err(CliError::failed(view.problems.join("; "), "")
                 .with_code("not_well")
@@ -63,11 +58,8 @@ async fn direct_report(admin: &Admin, environment: &Environment) -> anyhow::Resu
 /// No node responded.
 pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
     let findings = direct_report(admin, environment).await?.findings;
-    Ok(findings
-        .iter()
-        .filter(|it| blocks_restart(it))
-        .map(health::summary)
-        .collect())
+    let blocking = findings.iter().filter(|it| blocks_restart(it));
+    Ok(blocking.map(health::summary).collect())
 }
 
 /// Returns whether a finding makes it unsafe to stop a node. Timer problems do not, because an upgrade may be needed to

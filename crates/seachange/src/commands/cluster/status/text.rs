@@ -1,10 +1,8 @@
-use std::time::{Duration, UNIX_EPOCH};
-
 use client::health::format::timer_count;
 use client::wire::{ChangeRecord, ClusterOverview, MemberHealth, Role};
 
 use super::view::{ApplicationView, RollView, View};
-use crate::cli::output::{columns, grouped};
+use crate::cli::output::{date, grouped, table};
 use crate::cli::style::{Highlight, paint};
 use crate::commands::cluster::health;
 
@@ -14,16 +12,11 @@ const DIGEST_SHOWN: usize = 12;
 /// Formats the status as text. The last line says whether the cluster is healthy.
 pub(super) fn describe(view: &View) -> String {
     let overview = &view.overview;
-    let leader = match overview
-        .members
-        .iter()
-        .find(|member| Some(member.node) == overview.leader)
-    {
-        Some(leader) => format!("led by {}", leader.name),
-        None => overview.leader.map_or_else(
-            || "WITHOUT A LEADER".to_owned(),
-            |leader| format!("led by node {leader}"),
-        ),
+    let known = overview.members.iter().find(|it| Some(it.node) == overview.leader);
+    let leader = match (known, overview.leader) {
+        (Some(leader), _) => format!("led by {}", leader.name),
+        (None, Some(leader)) => format!("led by node {leader}"),
+        (None, None) => "WITHOUT A LEADER".to_owned(),
     };
     let mut parts = vec![format!(
         "cluster {}, level {}, term {}, {leader}, {} entries committed",
@@ -65,10 +58,9 @@ fn members(overview: &ClusterOverview) -> String {
     let heading = [
         "id", "name", "role", "http", "peer", "applied", "lag", "digest", "binary",
     ];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
     let number = |number: Option<u64>| number.map_or_else(|| "-".into(), grouped);
-    rows.extend(overview.members.iter().map(|member| {
-        vec![
+    let rows = overview.members.iter().map(|member| {
+        [
             member.node.to_string(),
             member.name.clone(),
             role(member, overview.leader).to_owned(),
@@ -79,8 +71,8 @@ fn members(overview: &ClusterOverview) -> String {
             member.digest.as_deref().map_or("-", short).to_owned(),
             member.binary.clone(),
         ]
-    }));
-    columns(&rows)
+    });
+    table(heading, rows)
 }
 
 /// Describes how many more voters can fail without losing the quorum.
@@ -112,17 +104,16 @@ fn short(digest: &str) -> &str {
 }
 
 fn applications(applications: &[ApplicationView]) -> String {
-    let mut rows = vec![["application", "version", "rollback"].map(str::to_owned).to_vec()];
-    rows.extend(applications.iter().map(|app| {
+    let rows = applications.iter().map(|app| {
         let rollback = app
             .reversible
             .map_or_else(String::new, |change| format!("seachange change revert {change}"));
         let version = app
             .active
             .map_or_else(|| "none yet".into(), |version| version.to_string());
-        vec![app.name.clone(), version, rollback]
-    }));
-    columns(&rows)
+        [app.name.clone(), version, rollback]
+    });
+    table(["application", "version", "rollback"], rows)
 }
 
 fn change(change: &ChangeRecord) -> String {
@@ -153,14 +144,13 @@ fn timers(overview: &ClusterOverview) -> Vec<String> {
 }
 
 fn roll(roll: &RollView) -> String {
-    let since = UNIX_EPOCH + Duration::from_millis(roll.since_ms);
     let names = |names: &[String]| match names {
         [] => "none".to_owned(),
         names => names.join(", "),
     };
     format!(
         "Rolling restart in progress since {} (seachange roll). Restarted: {}; remaining: {}",
-        humantime::format_rfc3339_seconds(since),
+        date(roll.since_ms),
         names(&roll.done),
         names(&roll.left)
     )

@@ -4,7 +4,7 @@ use client::wire::limits::COMMAND_BYTES_MAX;
 use serde::de::IgnoredAny;
 
 use super::whole_numbers::whole_numbers;
-use super::{Payload, Source, Types, Unreadable, too_large};
+use super::{InvalidPayload, Payload, Source, Types, Unreadable};
 
 /// Reads concatenated JSON values, or the elements of one top-level array. Values may span lines.
 pub(super) struct Values {
@@ -70,7 +70,7 @@ impl Values {
         let from_line = self.line;
         let value = self.read_value()?;
         let content = if value.len() > COMMAND_BYTES_MAX {
-            Err(too_large())
+            Err(InvalidPayload::TooLarge)
         } else {
             if let Err(error) = serde_json::from_slice::<IgnoredAny>(&value) {
                 let error = error.to_string();

@@ -4,7 +4,7 @@ use std::io::{BufRead, Read};
 use client::wire::limits::COMMAND_BYTES_MAX;
 
 use super::whole_numbers::whole_numbers;
-use super::{Payload, Source, Types, Unreadable, too_large};
+use super::{InvalidPayload, Payload, Source, Types, Unreadable};
 
 /// Reads one payload per line, skipping blank lines.
 pub(super) struct Lines {
@@ -15,19 +15,12 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    pub(super) fn json(source: Source, types: &Types) -> Lines {
+    /// Creates a reader of NDJSON with the given field types, or of unmodified lines if there are none.
+    pub(super) fn new(source: Source, types: Option<&Types>) -> Lines {
         Lines {
             source,
             line: 0,
-            floats: Some(types.floats()),
-        }
-    }
-
-    pub(super) fn raw(source: Source) -> Lines {
-        Lines {
-            source,
-            line: 0,
-            floats: None,
+            floats: types.map(Types::floats),
         }
     }
 
@@ -49,7 +42,7 @@ impl Lines {
                 if !has_ended {
                     self.source.skip_until(b'\n')?;
                 }
-                Err(too_large())
+                Err(InvalidPayload::TooLarge)
             } else if line.trim_ascii().is_empty() {
                 continue;
             } else {

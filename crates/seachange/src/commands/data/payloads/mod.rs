@@ -10,7 +10,6 @@ mod table;
 mod text;
 mod whole_numbers;
 
-use std::fmt;
 use std::io::{BufRead, BufReader, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,11 +32,21 @@ pub struct Payload {
     /// The line on which the payload starts, or in a JSON file its position among the values. Counted from 1.
     pub position: u64,
     /// The payload, or an error that affects only this payload. Later payloads can still be read.
-    pub content: Result<Vec<u8>, String>,
+    pub content: Result<Vec<u8>, InvalidPayload>,
+}
+
+/// An error that affects only one payload.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidPayload {
+    #[error("it has more than {COMMAND_BYTES_MAX} bytes, the maximum size of a command")]
+    TooLarge,
+    #[error("the row has {row} cells, but the header has {header}")]
+    CellCount { row: u64, header: u64 },
 }
 
 /// An error that prevents reading a file, or the rest of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{what}")]
 pub struct Unreadable {
     /// A description of the problem and its location.
     pub what: String,
@@ -46,21 +55,13 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
-    fn new(what: impl Into<String>, remedy: impl Into<String>) -> Unreadable {
+    pub(super) fn new(what: impl Into<String>, remedy: impl Into<String>) -> Unreadable {
         Unreadable {
             what: what.into(),
             remedy: remedy.into(),
         }
     }
 }
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for Unreadable {}
 
 impl From<std::io::Error> for Unreadable {
     /// Recovers an `Unreadable` that an inner reader wrapped in an I/O error.
@@ -118,20 +119,18 @@ impl Payloads {
         let mut text = BufReader::new(Text::new(decompressed, text_bytes.clone()));
         let mut head = Vec::new();
         let first = first_line(&mut text, &mut head)?;
-        let format = match expected.format {
-            Some(format) => format,
-            None => Format::of(&head[first.clone()]),
-        };
+        let format = expected.format.unwrap_or_else(|| Format::of(&head[first.clone()]));
         let delimiter = format::delimiter(format, &head[first]);
         let source: Source = Box::new(Cursor::new(head).chain(text));
-        let (reading, detail) = match format {
-            Format::Ndjson => (Reading::Lines(Lines::json(source, &expected.types)), String::new()),
-            Format::Lines => (Reading::Lines(Lines::raw(source)), String::new()),
-            Format::Json => (Reading::Values(Values::new(source, &expected.types)), String::new()),
+        let mut detail = String::new();
+        let reading = match format {
+            Format::Ndjson => Reading::Lines(Lines::new(source, Some(&expected.types))),
+            Format::Lines => Reading::Lines(Lines::new(source, None)),
+            Format::Json => Reading::Values(Values::new(source, &expected.types)),
             Format::Csv | Format::Tsv => {
                 let table = Table::new(source, delimiter, expected)?;
-                let detail = format!(" with the columns {}", table.columns().join(", "));
-                (Reading::Table(table), detail)
+                detail = format!(" with the columns {}", table.columns().join(", "));
+                Reading::Table(table)
             }
         };
         Ok(Payloads {
@@ -179,10 +178,6 @@ fn first_line(text: &mut impl BufRead, head: &mut Vec<u8>) -> Result<std::ops::R
             return Ok(from..head.len());
         }
     }
-}
-
-fn too_large() -> String {
-    format!("it has more than {COMMAND_BYTES_MAX} bytes, the maximum size of a command")
 }
 
 #[cfg(test)]
@@ -279,17 +274,9 @@ mod tests {
         let long = "x".repeat(COMMAND_BYTES_MAX);
         let (_, payloads) = read(format!("{{\"a\":1}}\n\"{long}\"\n{{\"a\":2}}\n").as_bytes());
         assert_eq!(payloads.len(), 3);
-        assert!(
-            payloads[1].starts_with("2 ! it has more than"),
-            "{}",
-            &payloads[1][..40]
-        );
+        assert_eq!(payloads[1], format!("2 ! {}", InvalidPayload::TooLarge));
         let (taken_for, payloads) = read(format!("[{{\"a\":1}},\"{long}\",{{\"a\":2}}]").as_bytes());
         assert_eq!((taken_for.as_str(), payloads.len()), ("JSON", 3));
-        assert!(
-            payloads[1].starts_with("2 ! it has more than"),
-            "{}",
-            &payloads[1][..40]
-        );
+        assert_eq!(payloads[1], format!("2 ! {}", InvalidPayload::TooLarge));
     }
 }

@@ -7,7 +7,7 @@ use csv::{ErrorKind, Position, StringRecord};
 use serde_json::Value;
 
 use super::cell::Kinds;
-use super::{Payload, ReadOptions, Source, Unreadable, too_large};
+use super::{InvalidPayload, Payload, ReadOptions, Source, Unreadable};
 
 /// Maximum number of bytes to read for one row. It exceeds the command size limit because the CSV reader reads ahead.
 const ROW_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
@@ -108,17 +108,17 @@ impl Table {
             Ok(false) => return Ok(None),
             Ok(true) => (line(row.position()), self.object(&row)),
             Err(error) => match error.kind() {
-                ErrorKind::UnequalLengths { pos, expected_len, len } => (
-                    line(pos.as_ref()),
-                    Err(format!("the row has {len} cells, but the header has {expected_len}")),
-                ),
+                ErrorKind::UnequalLengths { pos, expected_len, len } => {
+                    let (row, header) = (*len, *expected_len);
+                    (line(pos.as_ref()), Err(InvalidPayload::CellCount { row, header }))
+                }
                 _ => return Err(unreadable(error, next)),
             },
         };
         Ok(Some(Payload { position, content }))
     }
 
-    fn object(&self, row: &StringRecord) -> Result<Vec<u8>, String> {
+    fn object(&self, row: &StringRecord) -> Result<Vec<u8>, InvalidPayload> {
         let mut object = String::from("{");
         for (column, cell) in self.columns.iter().zip(row) {
             let Some((name, kinds)) = column else { continue };
@@ -132,7 +132,7 @@ impl Table {
         }
         object.push('}');
         if object.len() > COMMAND_BYTES_MAX {
-            Err(too_large())
+            Err(InvalidPayload::TooLarge)
         } else {
             Ok(object.into_bytes())
         }

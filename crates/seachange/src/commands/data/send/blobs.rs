@@ -1,7 +1,6 @@
 //! Uploads the blobs that a command refers to, before the command is sent.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -10,7 +9,6 @@ use client::wire::limits::BLOB_BYTES_MAX;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::read_bytes;
-use crate::cli::connection::explain;
 use crate::cli::exit::CliError;
 
 /// A `--blob FIELD=FILE` argument.
@@ -28,10 +26,10 @@ impl FromStr for BlobArgument {
             .split_once('=')
             .filter(|(field, file)| !field.is_empty() && !file.is_empty())
             .ok_or_else(|| format!("{text:?} is not of the form FIELD=FILE, such as photo=ada.jpg"))?;
-        let file = PathBuf::from_str(file).map_err(|error: Infallible| error.to_string())?;
+
         Ok(BlobArgument {
             field: field.to_owned(),
-            file,
+            file: file.into(),
         })
     }
 }
@@ -62,7 +60,7 @@ pub(super) async fn attach(
     for (field, file, bytes) in files.collect::<anyhow::Result<Vec<_>>>()? {
         let media = mime_guess::from_path(file).first_or_octet_stream();
         let stored = admin.store_blob(application, media.essence_str(), bytes);
-        let blob = stored.await.map_err(explain)?;
+        let blob = stored.await?;
         fields.insert(field.clone(), to_raw_value(&blob)?);
     }
     Ok(serde_json::to_string(&fields)?)

@@ -8,7 +8,7 @@ use client::limits::{IN_FLIGHT_BYTES_MAX, SEQUENCE_SPREAD_MAX};
 use client::wire::frames::Claim;
 
 use super::selection::Selection;
-use crate::commands::data::payloads::Payload;
+use crate::commands::data::payloads::{InvalidPayload, Payload};
 
 /// Maximum number of bytes in flight. It is half of the client's limit, so that no line is queued in the client and
 /// overtaken by a later one.
@@ -46,7 +46,7 @@ pub(super) struct Dispatch {
 pub(super) enum Next {
     Send(Claim, Bytes),
     /// The line does not contain a valid payload.
-    Reject(u64, String),
+    Reject(u64, InvalidPayload),
 }
 
 /// The lines that a later run must send.
@@ -96,23 +96,17 @@ impl Dispatch {
         self.session = Some(session);
         self.has_expired = false;
         self.in_doubt_below = 0;
-        for (line, payload) in std::mem::take(&mut self.to_resend).into_iter().rev() {
+        for (position, payload) in std::mem::take(&mut self.to_resend).into_iter().rev() {
             let content = Ok(payload.to_vec());
-            self.waiting.push_front(Payload {
-                position: line,
-                content,
-            });
+            self.waiting.push_front(Payload { position, content });
         }
     }
 
     /// Returns the next line, if it can be dispatched now.
     pub(super) fn next(&mut self) -> Option<Next> {
         let session = self.session.filter(|_| !self.has_expired)?;
-        let Payload {
-            position: line,
-            content,
-        } = self.waiting.front()?;
-        let (line, bytes) = (*line, content.as_ref().map_or(0, Vec::len));
+        let next = self.waiting.front()?;
+        let (line, bytes) = (next.position, next.content.as_ref().map_or(0, Vec::len));
         let settled = self.in_flight.first_key_value().map_or(line, |(first, _)| *first);
         let is_full = self.in_flight.len() >= self.in_flight_max
             || !self.in_flight.is_empty() && self.bytes_in_flight + bytes > BYTES_MAX

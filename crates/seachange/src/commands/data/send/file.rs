@@ -22,8 +22,8 @@ use super::selection::Selection;
 use crate::cli::connection::{explain, reason};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::interrupt::Interrupts;
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
+use crate::commands::apps::active_version;
 use crate::commands::data::payloads::{ReadOptions, Types, Unreadable};
 
 /// Time for which the cluster retains an idle session, and with it the outcome of each line.
@@ -139,10 +139,7 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
             };
         }
     };
-    let active = app
-        .versions
-        .iter()
-        .find(|version| Some(version.manifest.version) == app.in_force);
+    let active = active_version(&app);
     let mut commands = active.iter().flat_map(|version| &version.manifest.commands);
     let command = commands.find(|command| command.name == arguments.command);
     let mut schemas = command.iter().flat_map(|command| &command.schemas);
@@ -177,8 +174,8 @@ impl Run<'_> {
                     Next::Send(key, payload) => {
                         in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
                     }
-                    Next::Reject(line, reason_text) => {
-                        let written = self.report.failed(line, "unreadable", reason_text, None);
+                    Next::Reject(line, invalid) => {
+                        let written = self.report.failed(line, "unreadable", invalid.to_string(), None);
                         self.stop_on_write_error(written);
                     }
                 }
@@ -239,12 +236,8 @@ impl Run<'_> {
     }
 
     fn handle_result(&mut self, line: Line) {
-        let Line {
-            number,
-            payload,
-            result,
-        } = line;
-        let written = match result {
+        let (number, payload) = (line.number, line.payload);
+        let written = match line.result {
             Ok(Claimed::Answered(reply)) => {
                 self.dispatch.complete(number);
                 self.report.replied(number, &reply, &payload)
@@ -271,24 +264,18 @@ impl Run<'_> {
                 | Code::PermissionDenied
                 | Code::Unauthenticated
         );
-        let reason_text = reason(&error);
+        let what = reason(&error);
         let stopped = explain(error);
         match stopped.exit {
             Exit::OutcomeUnknown => {
                 self.report.summary.unknown += 1;
                 self.dispatch.lost(number, true);
-                self.stop(End::Lost(CliError {
-                    what: reason_text,
-                    ..stopped
-                }));
+                self.stop(End::Lost(CliError { what, ..stopped }));
             }
             Exit::Unreachable => {
                 self.report.summary.failed += 1;
                 self.dispatch.lost(number, false);
-                self.stop(End::Lost(CliError {
-                    what: reason_text,
-                    ..stopped
-                }));
+                self.stop(End::Lost(CliError { what, ..stopped }));
             }
             Exit::Failed if affects_all_lines => {
                 self.report.summary.failed += 1;

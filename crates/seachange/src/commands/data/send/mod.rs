@@ -17,10 +17,9 @@ use client::wire::{CommandOutcome, CommandReply};
 use environment::Environment;
 
 use super::payloads::Format;
-use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::output;
+use crate::cli::{home, output};
 use blobs::BlobArgument;
 use selection::Selection;
 
@@ -110,26 +109,21 @@ impl Arguments {
             None => self.payload.unwrap_or_default().into_bytes(),
         };
         let sent = client.submit(&self.app, &self.command, self.payload_version, payload);
-        let reply = sent.await.map_err(explain)?;
+        let reply = sent.await?;
         if self.cluster.json {
             output::json(&reply)?;
         } else if reply.outcome == CommandOutcome::Applied && !reply.reply.is_empty() {
             output::line(output::whole_text(&reply.reply))?;
         }
-        match reply.outcome {
-            CommandOutcome::Applied => Ok(()),
-            CommandOutcome::Refused => Err(refused(&self.app, &reply).into()),
-        }
+        check_applied(&self.app, &reply)
     }
 }
 
 /// Reads a whole file, or standard input for `-`. Fails if it is larger than `bytes_max`.
 fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     let cannot = |reason: String| {
-        CliError::failed(
-            format!("cannot send {}: {reason}; nothing was done", path.display()),
-            "",
-        )
+        let what = format!("cannot send {}: {reason}; nothing was done", path.display());
+        CliError::failed(what, "")
     };
     let file: Box<dyn Read> = if path.as_os_str() == "-" {
         Box::new(std::io::stdin())
@@ -138,16 +132,20 @@ fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     };
     let mut bytes = Vec::new();
     let read = file.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
-    match read.map_err(|error| cannot(error.to_string()))? {
-        count if count > bytes_max => {
-            let reason = format!("it exceeds the limit of {bytes_max} bytes");
-            Err(cannot(reason).into())
-        }
-        _ => Ok(bytes),
+    if read.map_err(|error| cannot(error.to_string()))? > bytes_max {
+        return Err(cannot(format!("it exceeds the limit of {bytes_max} bytes")).into());
     }
+    Ok(bytes)
 }
 
-fn refused(app: &str, reply: &CommandReply) -> CliError {
-    let reason = output::text(&reply.reply);
-    CliError::failed(format!("{app} refused the command, nothing was changed: {reason}"), "").with_code("refused")
+/// Returns an error if the application refused the command.
+fn check_applied(app: &str, reply: &CommandReply) -> anyhow::Result<()> {
+    match reply.outcome {
+        CommandOutcome::Applied => Ok(()),
+        CommandOutcome::Refused => {
+            let reason = output::text(&reply.reply);
+            let what = format!("{app} refused the command, nothing was changed: {reason}");
+            Err(CliError::failed(what, "").with_code("refused").into())
+        }
+    }
 }

@@ -99,15 +99,11 @@ pub(super) async fn begin(
             }
         }
     });
-    let taken_for = was_opened.await.unwrap_or_else(|_| {
-        Err(Unreadable {
-            what: "the reader thread exited unexpectedly".into(),
-            remedy: String::new(),
-        })
-    })?;
+    let exited = |_| Unreadable::new("the reader thread exited unexpectedly", "");
+    let format = was_opened.await.map_err(exited)??;
     Ok(Reading {
         batches: receiver,
-        format: taken_for,
+        format,
         bytes_total,
         bytes,
     })

@@ -50,7 +50,7 @@ struct LineError {
 #[derive(Serialize)]
 struct Reject<'a> {
     #[serde(flatten)]
-    wrong: &'a LineError,
+    error: &'a LineError,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<Box<RawValue>>,
     /// A payload that is not JSON.
@@ -125,12 +125,12 @@ impl Report {
         detail: String,
         payload: Option<&Bytes>,
     ) -> std::io::Result<()> {
-        let wrong = LineError { line, code, detail };
+        let error = LineError { line, code, detail };
         if let Some((rejects, _)) = &mut self.rejects {
             let json = payload.and_then(|payload| serde_json::from_slice(payload).ok());
             let text = payload.filter(|_| json.is_none());
             let reject = Reject {
-                wrong: &wrong,
+                error: &error,
                 payload: json,
                 payload_text: text.map(|payload| String::from_utf8_lossy(payload).into_owned()),
             };
@@ -139,7 +139,7 @@ impl Report {
         }
         self.error_count += 1;
         if self.errors.len() < LISTED_MAX {
-            self.errors.push(wrong);
+            self.errors.push(error);
         }
         Ok(())
     }
@@ -149,13 +149,10 @@ impl Report {
         let summary = &mut self.summary;
         let done = summary.applied + summary.refused;
         summary.seconds = (elapsed.as_secs_f64() * 1000.0).round() / 1000.0;
-        #[allow(clippy::cast_precision_loss)] // The rate is only for display.
-        {
-            summary.per_second = rate(done, elapsed) as f64;
-        }
-        for wrong in &self.errors {
-            let text = format!("line {}: {}", wrong.line, wrong.detail);
-            output::progress(if json { serde_json::to_string(wrong)? } else { text });
+        summary.per_second = output::per_second(done, elapsed) as f64;
+        for error in &self.errors {
+            let text = format!("line {}: {}", error.line, error.detail);
+            output::progress(if json { serde_json::to_string(error)? } else { text });
         }
         let others = self.error_count - self.errors.len() as u64;
         if others > 0 && !json {
@@ -183,7 +180,7 @@ impl Summary {
         format!(
             "{} done, {} per second",
             output::grouped(done),
-            output::grouped(rate(done, elapsed))
+            output::grouped(output::per_second(done, elapsed))
         )
     }
 
@@ -201,7 +198,7 @@ impl Summary {
             output::grouped(self.sent),
             counts.collect::<Vec<_>>().join(", "),
             elapsed.as_secs_f64(),
-            output::grouped(rate(self.applied + self.refused, elapsed))
+            output::grouped(output::per_second(self.applied + self.refused, elapsed))
         );
         if self.retried > 0 {
             let retried = output::grouped(self.retried);
@@ -211,19 +208,14 @@ impl Summary {
     }
 }
 
-fn rate(count: u64, elapsed: Duration) -> u64 {
-    let us = elapsed.as_micros().max(1);
-    u64::try_from(u128::from(count) * 1_000_000 / us).unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn rate_is_per_second() {
-        assert_eq!(rate(500, Duration::from_millis(250)), 2000);
-        assert_eq!(rate(0, Duration::ZERO), 0);
+        assert_eq!(output::per_second(500, Duration::from_millis(250)), 2000);
+        assert_eq!(output::per_second(0, Duration::ZERO), 0);
     }
 
     #[test]

@@ -4,8 +4,7 @@ use client::Admin;
 use client::wire::{CommandOutcome, CommandReply, Trace, TraceStage};
 use environment::Environment;
 
-use super::{Arguments, refused};
-use crate::cli::connection::explain;
+use super::{Arguments, check_applied};
 use crate::cli::exit::CliError;
 use crate::cli::member_names::MemberNames;
 use crate::cli::output;
@@ -17,7 +16,7 @@ pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> an
     let admin = arguments.cluster.admin(environment)?;
     let payload = arguments.payload.clone().unwrap_or_default();
     let sent = admin.submit_traced(&arguments.app, &arguments.command, arguments.payload_version, payload);
-    let (reply, trace) = sent.await.map_err(explain)?;
+    let (reply, trace) = sent.await?;
     let trace = trace.ok_or_else(|| {
         let what = format!(
             "the command was applied in entry {}, but the node returned no trace",
@@ -26,10 +25,7 @@ pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> an
         CliError::failed(what, "Use the same version of seachange on the client and the node.")
     })?;
     show(arguments, &admin, &reply, &trace).await?;
-    match reply.outcome {
-        CommandOutcome::Applied => Ok(()),
-        CommandOutcome::Refused => Err(refused(&arguments.app, &reply).into()),
-    }
+    check_applied(&arguments.app, &reply)
 }
 
 async fn show(arguments: &Arguments, admin: &Admin, reply: &CommandReply, trace: &Trace) -> anyhow::Result<()> {

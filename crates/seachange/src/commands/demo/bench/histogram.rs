@@ -14,7 +14,7 @@ const FINE_BITS: u32 = FINE.trailing_zeros();
 impl Default for Histogram {
     fn default() -> Self {
         Histogram {
-            counts: vec![0; usize::try_from(bucket_of(u64::MAX)).unwrap_or(0) + 1],
+            counts: vec![0; bucket_of(u64::MAX) as usize + 1],
             total: 0,
         }
     }
@@ -24,13 +24,8 @@ impl Histogram {
     /// Records one latency.
     pub fn record(&mut self, latency: Duration) {
         let us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        if let Some(count) = usize::try_from(bucket_of(us))
-            .ok()
-            .and_then(|at| self.counts.get_mut(at))
-        {
-            *count += 1;
-            self.total += 1;
-        }
+        self.counts[bucket_of(us) as usize] += 1;
+        self.total += 1;
     }
 
     /// Merges another histogram into this one.
@@ -49,11 +44,6 @@ impl Histogram {
 
     /// Returns the latency at the given quantile in microseconds, or zero if the histogram is empty.
     #[must_use]
-    #[allow(
-        clippy::cast_precision_loss,
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss
-    )] // the casts only compute a rank
     pub fn quantile_us(&self, quantile: f64) -> u64 {
         let rank = (self.total as f64 * quantile).ceil().max(1.0) as u64;
         let mut seen = 0;

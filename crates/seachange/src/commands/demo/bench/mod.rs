@@ -3,20 +3,21 @@
 mod histogram;
 mod load;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use environment::Environment;
 use serde::Serialize;
 
-use super::acknowledgements::Window;
+use super::load::Load;
 use super::local_cluster::{LocalCluster, certify};
-use crate::cli::connection::{admin_at, explain};
+use super::switched;
+use crate::cli::connection::admin_at;
 use crate::cli::output;
-use crate::commands::apps::change_progress::{OutputMode, Watch};
 use crate::commands::apps::package::{Package, PlanOptions};
 pub use histogram::Histogram;
-use load::Load;
 
 /// The number of nodes that are started if no cluster is specified.
 const NODES: usize = 3;
@@ -24,7 +25,7 @@ const NODES: usize = 3;
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The parameters of a benchmark run.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 pub struct Plan {
     /// The number of concurrent commands.
     pub in_flight: u32,
@@ -120,33 +121,35 @@ pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment)
 async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<BenchResult> {
     install(addresses, environment).await?;
     output::progress(format!("sending for {} s", plan.length.as_secs()));
-    let load = Load::start(plan, addresses, environment)?;
+    let measured = Arc::new(AtomicBool::new(false));
+    let run = |sender| load::send_batches(sender, *plan, measured.clone());
+    let load = Load::start(load::connections(*plan) as usize, addresses, environment, run)?;
     environment.sleep(WARM_UP).await;
-    let from = environment.clock.now();
-    let before = load.counts();
-    load.measure(true);
+
+    let from = load.mark();
+    measured.store(true, Ordering::Relaxed);
     environment.sleep(plan.length).await;
-    load.measure(false);
-    let to = environment.clock.now();
-    let after = load.counts();
-    let (acknowledgements, latencies) = load.stop().await;
-    let window = Window { from, to };
-    let acknowledged = acknowledgements.count_in(window) as u64;
-    let us = (to - from).as_micros().max(1);
+    measured.store(false, Ordering::Relaxed);
+    let phase = load.since(from);
+    let sent = load.stop().await;
+
+    let mut latencies = Histogram::default();
+    sent.by_client.iter().for_each(|own| latencies.add(own));
+    let impact = sent.impact(phase);
     Ok(BenchResult {
-        per_second: u64::try_from(u128::from(acknowledged) * 1_000_000 / us).unwrap_or(u64::MAX),
+        per_second: sent.per_second(phase),
         p50_us: latencies.quantile_us(0.5),
         p99_us: latencies.quantile_us(0.99),
         p999_us: latencies.quantile_us(0.999),
-        longest_gap_ms: (acknowledgements.longest_gap(window).as_secs_f64() * 10_000.0).round() / 10.0,
-        errors: after.errors - before.errors,
-        acknowledged,
-        retried: after.retried - before.retried,
+        longest_gap_ms: impact.gap_ms,
+        errors: impact.failed,
+        acknowledged: sent.acknowledged(phase),
+        retried: impact.retried,
         in_flight: plan.in_flight,
         connections: plan.connections,
         batch: plan.batch,
         bytes: plan.bytes,
-        seconds: (to - from).as_secs_f64(),
+        seconds: phase.length().as_secs_f64(),
     })
 }
 
@@ -156,14 +159,12 @@ async fn install(addresses: &[String], environment: &Environment) -> anyhow::Res
         include_bytes!("../../../../../../apps/bench-1/bench.wasm"),
     )?;
     let admin = admin_at(addresses, environment)?;
-    let list = admin.apps().await.map_err(explain)?;
+    let list = admin.apps().await?;
     let name = &package.manifest.application;
     if list.apps.iter().any(|app| app.name == *name && app.in_force.is_some()) {
         return Ok(());
     }
     let change = package.plan(&admin, &PlanOptions::FINALIZE).await?;
-    Watch::new(OutputMode::Nothing, environment)
-        .until(&admin, change, |change| change.switch_index.is_some())
-        .await?;
+    switched(&admin, change, environment).await?;
     Ok(())
 }

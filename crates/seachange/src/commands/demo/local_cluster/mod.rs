@@ -103,13 +103,11 @@ impl LocalCluster {
         let deadline = self.environment.clock.now() + START_MAX;
         loop {
             let statuses = self.statuses().await;
-            let complete = |status: &Option<Status>| {
-                let voters = status
-                    .as_ref()
-                    .map_or(0, |status| status.members.iter().filter(|m| m.voter).count());
-                voters == self.nodes.len() && status.as_ref().is_some_and(|status| status.leader.is_some())
+            let is_complete = |status: Status| {
+                let voters = status.members.iter().filter(|member| member.voter).count();
+                voters == self.nodes.len() && status.leader.is_some()
             };
-            if statuses.iter().all(complete) && self.are_ready().await {
+            if statuses.into_iter().all(|status| status.is_some_and(is_complete)) && self.are_ready().await {
                 return Ok(());
             }
             if self.environment.clock.now() > deadline {
@@ -145,12 +143,8 @@ impl LocalCluster {
         let deadline = self.environment.clock.now() + START_MAX;
         loop {
             let statuses = self.statuses().await;
-            let leads = |status: &Option<Status>| {
-                status
-                    .as_ref()
-                    .is_some_and(|status| status.leader.is_some() && status.leader == Some(status.node))
-            };
-            if let Some(leader) = statuses.iter().position(leads) {
+            let leads = |status: Status| status.leader == Some(status.node);
+            if let Some(leader) = statuses.into_iter().position(|status| status.is_some_and(leads)) {
                 return Ok(leader);
             }
             if self.environment.clock.now() > deadline {

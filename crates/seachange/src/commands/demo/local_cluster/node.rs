@@ -64,10 +64,8 @@ impl LocalNode {
 
     pub(super) async fn restart(&mut self, environment: &Environment) -> anyhow::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let mut child = self.command(log).spawn().with_context(|| {
-            let program = self.program.display();
-            format!("cannot start {program}")
-        })?;
+        let child = self.command(log).spawn();
+        let mut child = child.with_context(|| format!("cannot start {}", self.program.display()))?;
         let (sender, receiver) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
             environment.spawn_worker("first line of a node", async move {
@@ -98,14 +96,7 @@ impl LocalNode {
         let mut command = Command::new(&self.program);
         command
             .args(["serve", "--json", "--until-stdin-ends"])
-            .args([
-                "--name",
-                &self.ready.name,
-                "--http",
-                &self.ready.http,
-                "--peer",
-                &self.ready.peer,
-            ])
+            .args(["--name", self.name(), "--http", self.http(), "--peer", self.peer()])
             .arg("--data")
             .arg(self.data())
             .args(&self.flags)
@@ -195,12 +186,10 @@ impl LocalNode {
 
     pub(super) fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut process) = self.process.take() {
-            process
-                .kill()
-                .with_context(|| format!("cannot kill node {}", self.ready.name))?;
-            process
-                .wait()
-                .with_context(|| format!("cannot wait for node {} to exit", self.ready.name))?;
+            let name = self.name();
+            process.kill().with_context(|| format!("cannot kill node {name}"))?;
+            let exited = process.wait();
+            exited.with_context(|| format!("cannot wait for node {name} to exit"))?;
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //! reverted, applied again and finalized, and the leader is killed during the scenario.
 
 pub mod report;
-pub(super) mod sets;
+mod sets;
 pub mod tally;
 
 use std::collections::BTreeMap;
@@ -13,17 +13,15 @@ use client::wire::{ConversionRequest, MoveRecord, Row, Stage};
 use environment::{Environment, Instant};
 use futures::{StreamExt, TryStreamExt};
 
-use super::acknowledgements::Window;
-use super::load::{Counts, End, Load, Sent};
+use super::load::{End, Load, Mark, Phase};
 use super::local_cluster::LocalCluster;
-use super::report::{gap_ms, per_second};
 use super::resources::{self, Import, parse_id, resource_id};
-use super::{CATCH_UP_MAX, SETTLE, each_row, follow, kill_leader, start, switched};
-use crate::cli::connection::{admin_at, client_at, explain};
+use super::{SETTLE, compare_nodes, each_row, follow, kill_leader, start, switched};
+use crate::cli::connection::{admin_at, client_at};
 use crate::cli::output;
 use crate::commands::apps::package::PlanOptions;
 use report::{MovedReport, PhaseReport, Report};
-use sets::Sets;
+use sets::send_sets;
 use tally::{Expected, Set};
 
 /// Number of resources per `import` command.
@@ -57,63 +55,13 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let admin = admin_at(&addresses, environment)?;
     let installed = resources::resources_1()?.plan(&admin, &PlanOptions::default()).await?;
     switched(&admin, installed, environment).await?;
-    output::progress(format!(
-        "importing {} resources",
-        output::grouped(plan.resources.into())
-    ));
+    let count = output::grouped(plan.resources.into());
+    output::progress(format!("importing {count} resources"));
     import(plan.resources, &addresses, environment).await?;
 
-    output::progress(format!("setting properties from {} clients", plan.clients));
-    let scripts = (0..plan.clients).map(|client| Sets::new(client, plan.resources));
-    let load = Load::start(scripts, &addresses, environment)?;
-    let mut scene = Scenario {
-        plan,
-        environment,
-        from: (environment.clock.now(), load.counts()),
-        load,
-        phases: Vec::new(),
-        moved: Vec::new(),
-    };
+    let mut scene = Scenario::start(plan, &addresses, environment)?;
     scene.play(&mut cluster, &admin).await?;
-    let Scenario {
-        load, phases, moved, ..
-    } = scene;
-    let report = conclude(&plan, load, &phases, moved, &cluster, environment).await?;
-    Ok((report, cluster))
-}
-
-/// Stops the clients, and verifies the stored data against the outcomes that they received.
-pub(super) async fn conclude(
-    plan: &Plan,
-    load: Load<Sets>,
-    phases: &[Phase],
-    moved: Vec<MovedReport>,
-    cluster: &LocalCluster,
-    environment: &Environment,
-) -> anyhow::Result<Report> {
-    let counts = load.counts();
-    let sent = load.stop().await;
-
-    output::progress("verifying every property that was set");
-    let statuses = cluster.wait_until_equal(0, CATCH_UP_MAX).await?;
-    let ends = || sent.by_client.iter().flatten();
-    let is_acknowledged = |set: &&Set| matches!(set.end, End::Acknowledged { .. });
-    let acknowledged = ends().filter(is_acknowledged).count() as u64;
-    let mut report = Report {
-        resources: plan.resources,
-        acknowledged,
-        lost: 0,
-        doubled: 0,
-        invented: 0,
-        failed: ends().count() as u64 - acknowledged,
-        retried: counts.retried,
-        moved,
-        phases: phases.iter().map(|phase| phase.report(&sent)).collect(),
-        digests_equal: statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest),
-        ok: false,
-    };
-    report.conclude(verify_rows(plan, &sent, cluster, environment).await?);
-    Ok(report)
+    Ok((scene.conclude(&cluster).await?, cluster))
 }
 
 pub(super) async fn import(count: u32, addresses: &[String], environment: &Environment) -> anyhow::Result<()> {
@@ -127,10 +75,7 @@ pub(super) async fn import(count: u32, addresses: &[String], environment: &Envir
         let payload = serde_json::to_vec(&all.collect::<Vec<Import>>());
         let client = &client;
         async move {
-            let reply = client
-                .submit("resources", "import", 1, payload?)
-                .await
-                .map_err(explain)?;
+            let reply = client.submit("resources", "import", 1, payload?).await?;
             let is_done = reply.outcome == client::wire::CommandOutcome::Applied;
             anyhow::ensure!(is_done, "resources were not imported: {}", output::text(&reply.reply));
             anyhow::Ok(())
@@ -140,71 +85,105 @@ pub(super) async fn import(count: u32, addresses: &[String], environment: &Envir
     imports.try_for_each(|()| std::future::ready(Ok(()))).await
 }
 
-/// Reads all rows from the last node through the public API, and compares them with the outcomes that the clients
-/// received.
-async fn verify_rows(
-    plan: &Plan,
-    sent: &Sent<Set>,
-    cluster: &LocalCluster,
-    environment: &Environment,
-) -> anyhow::Result<tally::Findings> {
-    let addresses: Vec<String> = cluster.addresses().into_iter().rev().take(1).collect();
-    let admin = admin_at(&addresses, environment)?;
-    let mut expected = Expected::new(plan.resources, &sent.by_client);
+/// Reads all rows through the public API, and compares them with the outcomes that the clients received.
+async fn verify_rows(plan: &Plan, sent: &[Vec<Set>], admin: &Admin) -> anyhow::Result<tally::Findings> {
+    let mut expected = Expected::new(plan.resources, sent);
     let take = |row: &Row| {
         expected.check_resource(parse_id(&row.key), &serde_json::from_slice(&row.document)?);
         anyhow::Ok(())
     };
-    each_row(&admin, "resources", "resources", take).await?;
+    each_row(admin, "resources", "resources", take).await?;
     let take = |row: &Row| {
         let properties = serde_json::from_slice(&row.document)?;
         expected.check_properties(parse_id(&row.key), &properties, plan.clients);
         anyhow::Ok(())
     };
-    each_row(&admin, "resources", "properties", take).await?;
+    each_row(admin, "resources", "properties", take).await?;
     Ok(expected.conclude())
 }
 
-/// One phase of a scenario, with the time and the clients' error and retry counts at its start and at its end.
-pub(super) struct Phase {
-    pub what: &'static str,
-    pub from: (Instant, Counts),
-    pub to: (Instant, Counts),
-}
-
-impl Phase {
-    pub fn report(&self, sent: &Sent<Set>) -> PhaseReport {
-        let ((from, before), (to, after)) = (self.from, self.to);
-        let window = Window { from, to };
-        PhaseReport {
-            what: self.what,
-            seconds: (to - from).as_secs_f64(),
-            per_second: per_second(sent.acknowledged().count_in(window) as u64, to - from),
-            gap_ms: gap_ms(sent.acknowledged().longest_gap(window)),
-            failed: after.failed - before.failed,
-            retried: after.retried - before.retried,
-        }
-    }
-}
-
-struct Scenario<'e> {
+/// A running scenario in which clients set properties.
+pub(super) struct Scenario<'e> {
     plan: Plan,
     environment: &'e Environment,
-    load: Load<Sets>,
-    /// The start time of the current phase, and the clients' error and retry counts at that time.
-    from: (Instant, Counts),
-    phases: Vec<Phase>,
+    load: Load<Vec<Set>>,
+    /// The start of the current phase.
+    from: Mark,
+    /// The completed phases, with their descriptions.
+    phases: Vec<(&'static str, Phase)>,
     moved: Vec<MovedReport>,
 }
 
-impl Scenario<'_> {
+impl<'e> Scenario<'e> {
+    /// Starts the clients, and the first phase.
+    pub fn start(plan: Plan, addresses: &[String], environment: &'e Environment) -> anyhow::Result<Scenario<'e>> {
+        output::progress(format!("setting properties from {} clients", plan.clients));
+        let send = |sender| send_sets(sender, plan.resources);
+        let load = Load::start(plan.clients, addresses, environment, send)?;
+        Ok(Scenario {
+            plan,
+            environment,
+            from: load.mark(),
+            load,
+            phases: Vec::new(),
+            moved: Vec::new(),
+        })
+    }
+
+    /// Ends the current phase, labels it with `what`, and starts the next one.
+    pub fn end_phase(&mut self, what: &'static str) {
+        let phase = self.load.since(self.from);
+        self.from = phase.to;
+        self.phases.push((what, phase));
+    }
+
+    /// Records that `rows` rows were moved or copied in the time `took`.
+    pub fn record_move(&mut self, rows: u64, took: Duration) {
+        self.moved.push(MovedReport {
+            rows,
+            seconds: took.as_secs_f64(),
+            per_second: output::per_second(rows, took),
+        });
+    }
+
+    /// Stops the clients, and verifies the stored data against the outcomes that they received.
+    pub async fn conclude(self, cluster: &LocalCluster) -> anyhow::Result<Report> {
+        let retried = self.load.mark().retried;
+        let sent = self.load.stop().await;
+        output::progress("verifying every property that was set");
+        let (digests_equal, admin) = compare_nodes(cluster, self.environment).await?;
+        let ends = || sent.by_client.iter().flatten().map(|set| set.end);
+        let acknowledged = ends().filter(|end| matches!(end, End::Acknowledged { .. })).count() as u64;
+        let phases = self.phases.into_iter().map(|(what, phase)| PhaseReport {
+            what,
+            seconds: phase.length().as_secs_f64(),
+            per_second: sent.per_second(phase),
+            impact: sent.impact(phase),
+        });
+        let mut report = Report {
+            resources: self.plan.resources,
+            acknowledged,
+            lost: 0,
+            doubled: 0,
+            invented: 0,
+            failed: ends().count() as u64 - acknowledged,
+            retried,
+            moved: self.moved,
+            phases: phases.collect(),
+            digests_equal,
+            ok: false,
+        };
+        report.conclude(verify_rows(&self.plan, &sent.by_client, &admin).await?);
+        Ok(report)
+    }
+
     async fn play(&mut self, cluster: &mut LocalCluster, admin: &Admin) -> anyhow::Result<()> {
         let quiet = self.plan.length.div_f64(3.0);
         self.environment.sleep(quiet).await;
         self.end_phase("steady state");
 
         output::progress("upgrading to resources 2, which stores properties in a separate table");
-        let requested = self.from.0;
+        let requested = self.from.at;
         let change = self.upgrade(admin).await?;
         self.end_phase("rows begin to move");
         kill_leader(cluster, self.environment).await?;
@@ -218,31 +197,24 @@ impl Scenario<'_> {
         self.end_phase("the leader is killed while both layouts are written");
 
         output::progress("reverting to resources 1");
-        admin.revert(change, None).await.map_err(explain)?;
+        admin.revert(change, None).await?;
         self.environment.sleep(SETTLE).await;
         self.end_phase("revert to version 1");
         kill_leader(cluster, self.environment).await?;
         self.end_phase("the leader is killed after the revert");
 
         output::progress("upgrading again");
-        let requested = self.from.0;
+        let requested = self.from.at;
         let change = self.upgrade(admin).await?;
         self.wait_for_move(admin, change, requested).await?;
         self.end_phase("rows move again; version 2 becomes active");
         output::progress("finalizing the upgrade, which deletes the old rows");
-        admin.finalize(change, None).await.map_err(explain)?;
+        admin.finalize(change, None).await?;
         kill_leader(cluster, self.environment).await?;
         self.end_phase("finalize; the leader is killed while old rows are deleted");
         self.environment.sleep(quiet).await;
         self.end_phase("steady state");
         Ok(())
-    }
-
-    /// Ends the current phase, labels it with `what`, and starts the next one.
-    fn end_phase(&mut self, what: &'static str) {
-        let to = (self.environment.clock.now(), self.load.counts());
-        let from = std::mem::replace(&mut self.from, to);
-        self.phases.push(Phase { what, from, to });
     }
 
     /// Plans the upgrade to version 2, and waits until some rows have moved.
@@ -255,10 +227,7 @@ impl Scenario<'_> {
                 paused: None,
                 rows_per_second: self.plan.rows_per_second,
             };
-            admin
-                .control_conversion("resources", &requested)
-                .await
-                .map_err(explain)?;
+            admin.control_conversion("resources", &requested).await?;
         }
         while !self.moves(admin).await?.iter().any(|one| one.looked > 0) {
             self.environment.sleep(POLL).await;
@@ -272,16 +241,12 @@ impl Scenario<'_> {
         switched(admin, change, self.environment).await?;
         let took = self.environment.clock.now() - since;
         let rows = self.moves(admin).await?.iter().map(|one| one.looked).sum();
-        self.moved.push(MovedReport {
-            rows,
-            seconds: took.as_secs_f64(),
-            per_second: per_second(rows, took),
-        });
+        self.record_move(rows, took);
         self.environment.sleep(SETTLE).await;
         Ok(output::grouped(rows))
     }
 
     async fn moves(&self, admin: &Admin) -> anyhow::Result<Vec<MoveRecord>> {
-        Ok(admin.app("resources").await.map_err(explain)?.moves)
+        Ok(admin.app("resources").await?.moves)
     }
 }

@@ -3,7 +3,9 @@
 use serde::Serialize;
 
 use super::tally::Findings;
-use crate::cli::output::{columns, grouped};
+use crate::cli::output::{self, grouped};
+use crate::commands::demo::failed_checks;
+use crate::commands::demo::load::Impact;
 
 /// The results of the scenario.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -52,12 +54,8 @@ pub struct PhaseReport {
     pub seconds: f64,
     /// Acknowledgements per second.
     pub per_second: u64,
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
 }
 
 impl Report {
@@ -70,16 +68,12 @@ impl Report {
     /// Returns a description of each failed check.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let counts = [
+        let mut problems = failed_checks(&[
             (self.lost, "resources lack an acknowledged write"),
             (self.doubled, "resources were written more often than requested"),
             (self.invented, "rows belong to no resource"),
             (self.failed, "requests failed"),
-        ];
-        let counts = counts.iter().filter(|(count, _)| *count > 0);
-        let mut problems: Vec<String> = counts
-            .map(|(count, what)| format!("{} {what}", grouped(*count)))
-            .collect();
+        ]);
         if !self.digests_equal {
             problems.push("the nodes' digests differ".into());
         }
@@ -97,24 +91,24 @@ impl Report {
     }
 
     fn totals_table(&self) -> String {
-        let fact = |name: &str, value: String| vec![name.to_owned(), value];
         let moved = self.moved.iter().map(|moved| {
             let (rows, per_second) = (grouped(moved.rows), grouped(moved.per_second));
-            fact(
+            let seconds = moved.seconds;
+            (
                 "rows moved",
-                format!("{rows} in {:.1} s, {per_second} per second", moved.seconds),
+                format!("{rows} in {seconds:.1} s, {per_second} per second"),
             )
         });
         let mut summary = vec![
-            fact("resources", grouped(self.resources.into())),
-            fact("commands acknowledged", grouped(self.acknowledged)),
-            fact("lost", grouped(self.lost)),
-            fact("applied twice", grouped(self.doubled)),
+            ("resources", grouped(self.resources.into())),
+            ("commands acknowledged", grouped(self.acknowledged)),
+            ("lost", grouped(self.lost)),
+            ("applied twice", grouped(self.doubled)),
         ];
         summary.extend(moved);
         let digests = if self.digests_equal { "equal" } else { "DIFFERENT" };
-        summary.push(fact("running digest on all nodes", digests.into()));
-        columns(&summary)
+        summary.push(("running digest on all nodes", digests.into()));
+        output::fields(summary)
     }
 
     fn phases_table(&self) -> String {
@@ -127,17 +121,16 @@ impl Report {
             "retried",
         ];
         let phases = self.phases.iter().map(|phase| {
-            vec![
+            [
                 phase.what.to_owned(),
                 format!("{:.1}", phase.seconds),
                 grouped(phase.per_second),
-                format!("{:.1} ms", phase.gap_ms),
-                grouped(phase.failed),
-                grouped(phase.retried),
+                format!("{:.1} ms", phase.impact.gap_ms),
+                grouped(phase.impact.failed),
+                grouped(phase.impact.retried),
             ]
         });
-        let head = head.map(str::to_owned).to_vec();
-        columns(&std::iter::once(head).chain(phases).collect::<Vec<_>>())
+        output::table(head, phases)
     }
 }
 

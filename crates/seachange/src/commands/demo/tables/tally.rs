@@ -117,12 +117,10 @@ impl Expected {
             let expected = self.values.get(&(number, client));
             is_correct &= match (stored, expected) {
                 (None, expected) => expected.is_none_or(|values| values.acknowledged.is_none()),
-                (Some(stored), Some(values)) => {
-                    stored.is_some()
-                        && (stored == values.acknowledged
-                            || stored.is_some_and(|stored| values.unknown.contains(&stored)))
+                (Some(Some(stored)), Some(values)) => {
+                    values.acknowledged == Some(stored) || values.unknown.contains(&stored)
                 }
-                (Some(_), None) => false,
+                (Some(_), _) => false,
             };
         }
         self.findings.lost += u64::from(!is_correct);

@@ -12,20 +12,21 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::Admin;
-use client::wire::{ChangeRecord, RehearsalRequest, Stage};
+use client::wire::{ChangeRecord, RehearsalRecord, RehearsalRequest, RevertedAt, Stage};
 use environment::Environment;
 use futures::{StreamExt, TryStreamExt};
 
 use super::load::Load;
 use super::local_cluster::LocalCluster;
-use super::{CATCH_UP_MAX, CLIENTS, SETTLE, follow, kill_leader, ledger, start, switched};
-use crate::cli::connection::{admin_at, client_at, explain};
+use super::{CLIENTS, SETTLE, follow, kill_leader, ledger, start, switched};
+use crate::cli::connection::{admin_at, client_at};
 use crate::cli::output;
 use crate::commands::apps::change_progress::{OutputMode, Watch};
 use crate::commands::apps::package::PlanOptions;
 use report::{BalanceSum, Report};
-use timeline::{Rehearsed, Timeline};
-use transfers::Transfers;
+use tally::Transfer;
+use timeline::Timeline;
+use transfers::send_transfers;
 
 /// Number of concurrent `open` commands.
 const OPEN_CONCURRENCY: usize = 512;
@@ -57,19 +58,16 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     switched(&admin, installed, environment).await?;
     output::progress(format!("opening {} accounts", output::grouped(plan.accounts.into())));
     let opened = open_accounts(plan.accounts, &addresses, environment).await?;
-    let before = verify::balance_sum(&addresses, environment).await?;
+    let before = verify::balance_sum(&admin).await?;
 
     output::progress(format!("sending transfers from {CLIENTS} clients"));
-    let running = Load::start(
-        (0..CLIENTS).map(|number| Transfers::new(number, plan.accounts)),
-        &addresses,
-        environment,
-    )?;
+    let send = |sender| send_transfers(sender, plan.accounts);
+    let running = Load::start(CLIENTS, &addresses, environment, send)?;
     let timeline = timeline(&mut cluster, &running, plan.length, environment).await?;
     let sent = running.stop().await;
 
     output::progress("verifying every transfer against the event stream and the accounts");
-    let found = verify::read_final_state(&cluster, CATCH_UP_MAX, environment).await?;
+    let found = verify::read_final_state(&cluster, environment).await?;
     let findings = tally::compare(
         &sent.by_client,
         &found.events,
@@ -106,21 +104,16 @@ async fn plan_rehearsed(admin: &Admin) -> anyhow::Result<u64> {
 }
 
 /// Waits until the rehearsal of a change has passed, and returns its results.
-async fn rehearsed(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<Rehearsed> {
+async fn rehearsed(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<RehearsalRecord> {
     let has_passed = |change: &ChangeRecord| change.rehearsal.as_ref().is_some_and(|rehearsal| rehearsal.passed);
     let change = follow(admin, change, environment, has_passed).await?;
-    let found = change.rehearsal.context("the change has no rehearsal")?;
-    Ok(Rehearsed {
-        commands: found.commands,
-        expected: found.expected,
-        differed: found.differed,
-    })
+    change.rehearsal.context("the change has no rehearsal")
 }
 
 /// Waits until every row has the shape of the active version. Returns the number of rows that were converted.
 async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u64> {
     loop {
-        let conversions = admin.app("ledger").await.map_err(explain)?.conversions;
+        let conversions = admin.app("ledger").await?.conversions;
         if conversions.iter().all(|conversion| conversion.done_ms.is_some()) {
             return Ok(conversions.iter().map(|conversion| conversion.converted).sum());
         }
@@ -128,17 +121,14 @@ async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u
     }
 }
 
-/// Upgrades to the broken version, and waits for the automatic revert. Returns the index of the entry that caused the
-/// revert, and the position of the command in it.
-async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<(u64, u64)> {
+/// Upgrades to the broken version, and waits for the automatic revert.
+async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<RevertedAt> {
     let id = ledger::ledger_3()?.plan(admin, &PlanOptions::default()).await?;
     let change = Watch::new(OutputMode::Nothing, environment)
         .until(admin, id, |change| change.stage == Stage::Reverted)
         .await?;
-    let reverted = change
-        .reverted
-        .context("the broken version was reverted, but not automatically")?;
-    Ok((reverted.index, reverted.command))
+    let reverted = change.reverted;
+    reverted.context("the broken version was reverted, but not automatically")
 }
 
 async fn open_accounts(
@@ -156,7 +146,7 @@ async fn open_accounts(
         let client = &client;
         async move {
             let payload = serde_json::to_vec(&open)?;
-            let reply = client.submit("ledger", "open", 1, payload).await.map_err(explain)?;
+            let reply = client.submit("ledger", "open", 1, payload).await?;
             anyhow::ensure!(
                 reply.outcome == client::wire::CommandOutcome::Applied,
                 "account {} was not opened: {}",
@@ -176,55 +166,63 @@ async fn open_accounts(
 /// leader, and deploys the broken version, which is reverted automatically. Steady-state periods separate the phases.
 async fn timeline(
     cluster: &mut LocalCluster,
-    load: &Load<Transfers>,
+    load: &Load<Vec<Transfer>>,
     length: Duration,
     environment: &Environment,
 ) -> anyhow::Result<Timeline> {
-    let clock = &environment.clock;
-    let mut timeline = Timeline::start(clock.now(), load.counts());
+    let start = load.mark();
     environment.sleep(length.mul_f64(0.3)).await;
 
     output::progress("rehearsing ledger 2 on the transfers: it changes the shape of every account, and adds a fee");
     let admin = admin_at(&cluster.addresses(), environment)?;
-    timeline.mark_rehearsal_requested(clock.now(), load.counts());
+    let from = load.mark();
     let change = plan_rehearsed(&admin).await?;
     let is_ready = |change: &ChangeRecord| change.stage != Stage::Preparing;
     follow(&admin, change, environment, is_ready).await?;
-    timeline.mark_rehearsal_start(clock.now(), load.counts());
-    timeline.rehearsed = rehearsed(&admin, change, environment).await?;
-    timeline.mark_rehearsal_end(clock.now(), load.counts());
+    let rehearsal_start = load.mark();
+    let rehearsed = rehearsed(&admin, change, environment).await?;
+    let rehearsal = load.since(from);
 
     output::progress("switching to ledger 2 under load");
-    timeline.mark_switch_requested(clock.now(), load.counts());
-    timeline.switch_index = switched(&admin, change, environment).await?;
+    let from = load.mark();
+    let switch_index = switched(&admin, change, environment).await?;
     environment.sleep(SETTLE).await;
-    timeline.mark_switch_end(clock.now(), load.counts());
-    output::progress(format!("switched at index {}", output::grouped(timeline.switch_index)));
+    let switch = load.since(from);
+    output::progress(format!("switched at index {}", output::grouped(switch_index)));
     environment.sleep(length.mul_f64(0.2)).await;
 
-    timeline.mark_killed(clock.now(), load.counts());
+    let from = load.mark();
     kill_leader(cluster, environment).await?;
-    timeline.mark_kill_end(clock.now(), load.counts());
+    let kill = load.since(from);
     environment.sleep(length.mul_f64(0.1)).await;
 
     output::progress("finalizing ledger 2, which converts every account to the new shape");
-    timeline.mark_finalizing(clock.now(), load.counts());
-    admin.finalize(change, None).await.map_err(explain)?;
-    timeline.rows_converted = converted(&admin, environment).await?;
-    timeline.mark_converted(clock.now(), load.counts());
+    let from = load.mark();
+    admin.finalize(change, None).await?;
+    let rows_converted = converted(&admin, environment).await?;
+    let conversion = load.since(from);
 
     output::progress("switching to ledger 3, which is broken and traps on amounts that are a multiple of 13");
-    timeline.mark_broken_requested(clock.now(), load.counts());
-    timeline.reverted = try_broken(&admin, environment).await?;
+    let from = load.mark();
+    let reverted = try_broken(&admin, environment).await?;
     environment.sleep(SETTLE).await;
-    timeline.mark_broken_end(clock.now(), load.counts());
-    output::progress(format!(
-        "automatically reverted in entry {}",
-        output::grouped(timeline.reverted.0)
-    ));
+    let revert = load.since(from);
+    let index = output::grouped(reverted.index);
+    output::progress(format!("automatically reverted in entry {index}"));
 
-    let passed = clock.now() - timeline.started();
+    let passed = environment.clock.now() - start.at;
     environment.sleep(length.saturating_sub(passed).max(SETTLE)).await;
-    timeline.mark_end(clock.now(), load.counts());
-    Ok(timeline)
+    Ok(Timeline {
+        whole: load.since(start),
+        rehearsal,
+        rehearsal_start,
+        rehearsed,
+        switch,
+        switch_index,
+        kill,
+        conversion,
+        rows_converted,
+        revert,
+        reverted,
+    })
 }

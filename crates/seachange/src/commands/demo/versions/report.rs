@@ -1,11 +1,11 @@
 //! The results of the demo, as a table and as a JSON object.
 
-use std::time::Duration;
-
 use serde::Serialize;
 
 use super::tally::Findings;
-use crate::cli::output::{columns, grouped};
+use crate::cli::output::{self, grouped};
+use crate::commands::demo::failed_checks;
+use crate::commands::demo::load::Impact;
 
 /// The results of the demo.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -25,7 +25,7 @@ pub struct Report {
     /// Results for the version switch.
     pub switch: SwitchReport,
     /// Results for the phase in which the leader is killed and restarted.
-    pub kill: KillReport,
+    pub kill: Impact,
     /// Results for the conversion of rows to the new shape.
     pub conversion: ConversionReport,
     /// Results for the switch to the broken version and its revert.
@@ -62,12 +62,8 @@ pub struct RehearsalReport {
     pub per_second: u64,
     /// Acknowledgements per second before the rehearsal.
     pub per_second_before: u64,
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
 }
 
 /// Results for the version switch.
@@ -75,23 +71,8 @@ pub struct RehearsalReport {
 pub struct SwitchReport {
     /// Index of the switch entry. The next entry ran under the new version.
     pub index: u64,
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
-}
-
-/// Results for the phase in which the leader is killed and restarted.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct KillReport {
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
 }
 
 /// Results for the background conversion of rows that had not been written since the switch.
@@ -99,12 +80,8 @@ pub struct KillReport {
 pub struct ConversionReport {
     /// Number of rows converted.
     pub rows: u64,
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
 }
 
 /// Results for the switch to a version that traps, and its automatic revert.
@@ -114,12 +91,8 @@ pub struct RevertReport {
     pub index: u64,
     /// Position in that entry, counted from 0, of the command that trapped. The previous version handled it instead.
     pub command: u64,
-    /// Longest interval without an acknowledgement, in milliseconds.
-    pub gap_ms: f64,
-    /// Number of errors returned to callers.
-    pub failed: u64,
-    /// Number of automatic retries by the clients.
-    pub retried: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
 }
 
 /// Results for the steady-state periods between the other phases.
@@ -138,19 +111,6 @@ pub struct BalanceSum {
     pub after: i64,
 }
 
-/// Converts a duration to milliseconds, rounded to one decimal place.
-#[must_use]
-pub fn gap_ms(gap: Duration) -> f64 {
-    (gap.as_secs_f64() * 10_000.0).round() / 10.0
-}
-
-/// Returns the average rate per second.
-#[must_use]
-pub fn per_second(count: u64, elapsed: Duration) -> u64 {
-    let us = elapsed.as_micros().max(1);
-    u64::try_from(u128::from(count) * 1_000_000 / us).unwrap_or(u64::MAX)
-}
-
 impl Report {
     /// Stores the discrepancies that the verification found, and sets `ok`.
     pub fn conclude(&mut self, findings: &Findings) {
@@ -165,7 +125,9 @@ impl Report {
     /// Returns a description of each failed check.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let counts = [
+        let (rehearsal, switch) = (self.rehearsal.impact, self.switch.impact);
+        let (conversion, revert) = (self.conversion.impact, self.revert.impact);
+        let mut problems = failed_checks(&[
             (self.lost, "acknowledged commands were lost"),
             (self.doubled, "commands were applied twice"),
             (self.invented, "transfers in the stream do not match what was sent"),
@@ -175,23 +137,15 @@ impl Report {
                 self.rehearsal.differed,
                 "commands had unexpected results in the rehearsal",
             ),
-            (self.rehearsal.failed, "requests failed in the rehearsal"),
-            (self.rehearsal.retried, "requests were retried in the rehearsal"),
-            (self.switch.failed, "requests failed at the switch"),
-            (self.switch.retried, "requests were retried at the switch"),
-            (self.conversion.failed, "requests failed while rows were converted"),
-            (
-                self.conversion.retried,
-                "requests were retried while rows were converted",
-            ),
-            (self.revert.failed, "requests failed at the revert"),
-            (self.revert.retried, "requests were retried at the revert"),
-        ];
-        let mut problems: Vec<String> = counts
-            .iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, what)| format!("{} {what}", grouped(*count)))
-            .collect();
+            (rehearsal.failed, "requests failed in the rehearsal"),
+            (rehearsal.retried, "requests were retried in the rehearsal"),
+            (switch.failed, "requests failed at the switch"),
+            (switch.retried, "requests were retried at the switch"),
+            (conversion.failed, "requests failed while rows were converted"),
+            (conversion.retried, "requests were retried while rows were converted"),
+            (revert.failed, "requests failed at the revert"),
+            (revert.retried, "requests were retried at the revert"),
+        ]);
         if self.balance_sum.before != self.balance_sum.after {
             problems.push("the sum of all balances has changed".into());
         }
@@ -214,120 +168,77 @@ impl Report {
         format!("{}\n\n{}\n\n{verdict}", self.totals_table(), self.phases_table())
     }
 
-    fn failed_at_events(&self) -> u64 {
-        let early = self.rehearsal.failed + self.switch.failed + self.kill.failed;
-        early + self.conversion.failed + self.revert.failed
-    }
-
-    fn retried_at_events(&self) -> u64 {
-        let early = self.rehearsal.retried + self.switch.retried + self.kill.retried;
-        early + self.conversion.retried + self.revert.retried
-    }
-
     fn totals_table(&self) -> String {
-        columns(&[
-            vec![
-                "commands acknowledged".into(),
-                format!(
-                    "{} ({} per second)",
-                    grouped(self.acknowledged),
-                    grouped(self.per_second)
-                ),
-            ],
-            vec!["lost".into(), grouped(self.lost)],
-            vec!["applied twice".into(), grouped(self.doubled)],
-            vec![
-                "rehearsal".into(),
-                format!(
-                    "ledger 2 was rehearsed on {} commands before the switch: {} expected differences, {} \
-                         unexpected",
-                    grouped(self.rehearsal.commands),
-                    grouped(self.rehearsal.expected),
-                    grouped(self.rehearsal.differed),
-                ),
-            ],
-            vec![
-                "acknowledged during the rehearsal".into(),
-                format!(
-                    "{} per second; {} before",
-                    grouped(self.rehearsal.per_second),
-                    grouped(self.rehearsal.per_second_before),
-                ),
-            ],
-            vec![
-                "version switch".into(),
-                format!(
-                    "at index {}: ledger 1 up to that entry, ledger 2 after it",
-                    grouped(self.switch.index)
-                ),
-            ],
-            vec![
-                "rows converted".into(),
-                format!(
-                    "{} accounts that had not been written since the switch",
-                    grouped(self.conversion.rows)
-                ),
-            ],
-            vec![
-                "broken version".into(),
-                format!(
-                    "ledger 3 trapped on command {} of entry {}: ledger 2 handled that command and all later ones",
-                    self.revert.command,
-                    grouped(self.revert.index)
-                ),
-            ],
-            vec!["sum of all balances before".into(), money(self.balance_sum.before)],
-            vec!["sum of all balances after".into(), money(self.balance_sum.after)],
-            vec![
-                "running digest on all nodes".into(),
-                if self.digests_equal { "equal" } else { "DIFFERENT" }.into(),
-            ],
+        let (total, rate) = (grouped(self.acknowledged), grouped(self.per_second));
+        let rehearsal = format!(
+            "ledger 2 was rehearsed on {} commands before the switch: {} expected differences, {} unexpected",
+            grouped(self.rehearsal.commands),
+            grouped(self.rehearsal.expected),
+            grouped(self.rehearsal.differed)
+        );
+        let [during, before] = [self.rehearsal.per_second, self.rehearsal.per_second_before].map(grouped);
+        let [switch, rows] = [self.switch.index, self.conversion.rows].map(grouped);
+        let switch = format!("at index {switch}: ledger 1 up to that entry, ledger 2 after it");
+        let conversion = format!("{rows} accounts that had not been written since the switch");
+        let revert = format!(
+            "ledger 3 trapped on command {} of entry {}: ledger 2 handled that command and all later ones",
+            self.revert.command,
+            grouped(self.revert.index)
+        );
+        let digests = if self.digests_equal { "equal" } else { "DIFFERENT" };
+        output::fields([
+            ("commands acknowledged", format!("{total} ({rate} per second)")),
+            ("lost", grouped(self.lost)),
+            ("applied twice", grouped(self.doubled)),
+            ("rehearsal", rehearsal),
+            (
+                "acknowledged during the rehearsal",
+                format!("{during} per second; {before} before"),
+            ),
+            ("version switch", switch),
+            ("rows converted", conversion),
+            ("broken version", revert),
+            ("sum of all balances before", money(self.balance_sum.before)),
+            ("sum of all balances after", money(self.balance_sum.after)),
+            ("running digest on all nodes", digests.into()),
         ])
     }
 
     /// Formats each phase's longest interval without an acknowledgement, and its error and retry counts.
     fn phases_table(&self) -> String {
-        let gap = |ms: f64| format!("{ms:.1} ms");
-        columns(&[
-            [
-                "",
-                "steady state",
-                "rehearsal",
-                "version switch",
-                "leader killed",
-                "rows converted",
-                "broken version",
-            ]
-            .map(str::to_owned)
-            .to_vec(),
-            vec![
-                "longest time without an acknowledgement".into(),
-                gap(self.steady.gap_ms),
-                gap(self.rehearsal.gap_ms),
-                gap(self.switch.gap_ms),
-                gap(self.kill.gap_ms),
-                gap(self.conversion.gap_ms),
-                gap(self.revert.gap_ms),
-            ],
-            vec![
-                "requests that failed".into(),
-                grouped(self.failed.saturating_sub(self.failed_at_events())),
-                grouped(self.rehearsal.failed),
-                grouped(self.switch.failed),
-                grouped(self.kill.failed),
-                grouped(self.conversion.failed),
-                grouped(self.revert.failed),
-            ],
-            vec![
-                "automatic retries".into(),
-                grouped(self.retried.saturating_sub(self.retried_at_events())),
-                grouped(self.rehearsal.retried),
-                grouped(self.switch.retried),
-                grouped(self.kill.retried),
-                grouped(self.conversion.retried),
-                grouped(self.revert.retried),
-            ],
-        ])
+        let phases = [
+            self.rehearsal.impact,
+            self.switch.impact,
+            self.kill,
+            self.conversion.impact,
+            self.revert.impact,
+        ];
+        let steady = Impact {
+            gap_ms: self.steady.gap_ms,
+            failed: self.failed.saturating_sub(phases.iter().map(|it| it.failed).sum()),
+            retried: self.retried.saturating_sub(phases.iter().map(|it| it.retried).sum()),
+        };
+        let row = |name: &str, cell: fn(Impact) -> String| {
+            let [rehearsal, switch, kill, conversion, revert] = phases.map(cell);
+            [name.into(), cell(steady), rehearsal, switch, kill, conversion, revert]
+        };
+        let heading = [
+            "",
+            "steady state",
+            "rehearsal",
+            "version switch",
+            "leader killed",
+            "rows converted",
+            "broken version",
+        ];
+        let rows = [
+            row("longest time without an acknowledgement", |it| {
+                format!("{:.1} ms", it.gap_ms)
+            }),
+            row("requests that failed", |it| grouped(it.failed)),
+            row("automatic retries", |it| grouped(it.retried)),
+        ];
+        output::table(heading, rows)
     }
 }
 
@@ -342,6 +253,11 @@ mod tests {
     use super::*;
 
     fn report() -> Report {
+        let impact = |gap_ms, retried| Impact {
+            gap_ms,
+            failed: 0,
+            retried,
+        };
         Report {
             acknowledged: 1_234_567,
             lost: 0,
@@ -354,33 +270,21 @@ mod tests {
                 differed: 0,
                 per_second: 9_000,
                 per_second_before: 10_000,
-                gap_ms: 4.5,
-                failed: 0,
-                retried: 0,
+                impact: impact(4.5, 0),
             },
             switch: SwitchReport {
                 index: 4711,
-                gap_ms: 5.0,
-                failed: 0,
-                retried: 0,
+                impact: impact(5.0, 0),
             },
-            kill: KillReport {
-                gap_ms: 612.5,
-                failed: 0,
-                retried: 64,
-            },
+            kill: impact(612.5, 64),
             conversion: ConversionReport {
                 rows: 12,
-                gap_ms: 5.5,
-                failed: 0,
-                retried: 0,
+                impact: impact(5.5, 0),
             },
             revert: RevertReport {
                 index: 9000,
                 command: 17,
-                gap_ms: 6.1,
-                failed: 0,
-                retried: 0,
+                impact: impact(6.1, 0),
             },
             steady: SteadyReport { gap_ms: 4.2 },
             balance_sum: BalanceSum {
@@ -422,13 +326,13 @@ mod tests {
             |report| report.digests_equal = false,
             |report| report.balance_sum.after += 1,
             |report| report.rehearsal.differed = 1,
-            |report| report.rehearsal.failed = 1,
-            |report| report.switch.retried = 1,
-            |report| report.switch.failed = 1,
-            |report| report.conversion.failed = 1,
-            |report| report.conversion.retried = 1,
-            |report| report.revert.retried = 1,
-            |report| report.revert.failed = 1,
+            |report| report.rehearsal.impact.failed = 1,
+            |report| report.switch.impact.retried = 1,
+            |report| report.switch.impact.failed = 1,
+            |report| report.conversion.impact.failed = 1,
+            |report| report.conversion.impact.retried = 1,
+            |report| report.revert.impact.retried = 1,
+            |report| report.revert.impact.failed = 1,
         ];
         for spoil in spoil {
             let mut report = report();

@@ -36,14 +36,6 @@ pub struct Findings {
     pub wrong_balances: u64,
 }
 
-impl Findings {
-    /// Returns whether no discrepancy was found.
-    #[must_use]
-    pub fn is_clean(&self) -> bool {
-        *self == Findings::default()
-    }
-}
-
 /// Compares each client's transfers, given in the order sent, with the events and the final accounts.
 #[must_use]
 pub fn compare(
@@ -151,7 +143,7 @@ mod tests {
         accounts.insert(account_id(0), Account { balance: 100 });
         accounts.insert(account_id(1), Account { balance: 99 });
         let findings = check(&sent, &events, &accounts);
-        assert!(findings.is_clean(), "{findings:?}");
+        assert_eq!(findings, Findings::default());
     }
 
     #[test]
@@ -191,7 +183,7 @@ mod tests {
         accounts.insert(account_id(0), Account { balance: 100 });
         accounts.insert(account_id(1), Account { balance: 99 });
         sent[0][0].end = End::Failed { unknown: true };
-        assert!(check(&sent, &events, &accounts).is_clean());
+        assert_eq!(check(&sent, &events, &accounts), Findings::default());
         sent[0][0].end = End::Refused;
         assert_eq!(check(&sent, &events, &accounts).invented, 1);
     }

@@ -1,17 +1,15 @@
 //! Reads the cluster's final state through the public HTTP API.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::Context;
 use client::Admin;
 use client::wire::Row;
 use environment::Environment;
 
-use crate::cli::connection::{admin_at, explain};
-use crate::commands::demo::each_row;
 use crate::commands::demo::ledger::{Account, Transferred};
 use crate::commands::demo::local_cluster::LocalCluster;
+use crate::commands::demo::{compare_nodes, each_row};
 
 /// The cluster's final state.
 pub struct FinalState {
@@ -23,17 +21,9 @@ pub struct FinalState {
     pub digests_equal: bool,
 }
 
-/// Waits until all nodes have applied the same index, and compares their digests. Then reads the stream and the
-/// accounts from the last node, since all nodes must have the same data.
-pub async fn read_final_state(
-    cluster: &LocalCluster,
-    limit: Duration,
-    environment: &Environment,
-) -> anyhow::Result<FinalState> {
-    let statuses = cluster.wait_until_equal(0, limit).await?;
-    let digests_equal = statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest);
-    let addresses: Vec<String> = cluster.addresses().into_iter().rev().take(1).collect();
-    let admin = admin_at(&addresses, environment)?;
+/// Waits for the nodes to converge, and reads the stream and the accounts.
+pub async fn read_final_state(cluster: &LocalCluster, environment: &Environment) -> anyhow::Result<FinalState> {
+    let (digests_equal, admin) = compare_nodes(cluster, environment).await?;
     Ok(FinalState {
         events: events(&admin).await?,
         accounts: accounts(&admin).await?,
@@ -42,16 +32,14 @@ pub async fn read_final_state(
 }
 
 /// Returns the sum of all balances, in cents.
-pub async fn balance_sum(addresses: &[String], environment: &Environment) -> anyhow::Result<i64> {
-    let admin = admin_at(addresses, environment)?;
-    let accounts = accounts(&admin).await?;
-    Ok(accounts.values().map(|account| account.balance).sum())
+pub async fn balance_sum(admin: &Admin) -> anyhow::Result<i64> {
+    Ok(accounts(admin).await?.values().map(|account| account.balance).sum())
 }
 
 async fn events(admin: &Admin) -> anyhow::Result<Vec<Transferred>> {
     let mut reader = admin.events("ledger.transfers", 0, false);
     let mut events = Vec::new();
-    while let Some(event) = reader.next().await.map_err(explain)? {
+    while let Some(event) = reader.next().await? {
         anyhow::ensure!(
             event.offset == events.len() as u64,
             "the stream has a gap: {} events are followed by offset {}",

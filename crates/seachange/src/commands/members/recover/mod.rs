@@ -13,8 +13,7 @@ use environment::Environment;
 use store::state::{Backend, Error as BackendError, FjallBackend, FjallOptions};
 
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::output;
+use crate::cli::{home, output};
 pub use plan::Plan;
 pub use survivor::Survivor;
 
@@ -23,7 +22,11 @@ pub use survivor::Survivor;
 pub enum Command {
     /// Print the state of a surviving member, which must be stopped
     #[command(after_help = "Example:\n  seachange recover collect --data ./a > a.json")]
-    Collect(CollectArguments),
+    Collect {
+        /// Data directory of the survivor
+        #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+        data: PathBuf,
+    },
     /// Choose the survivor to recover from, and show what may be lost
     #[command(after_help = "\
 \
@@ -32,43 +35,27 @@ Example:
 
 Pass the output of `recover collect` for every survivor, and name every other voter as destroyed. Destroyed members must never run again,
 or must be permanently isolated: if a majority of them still runs elsewhere, it keeps accepting commands.")]
-    Plan(PlanArguments),
+    Plan {
+        /// Output of `recover collect`, one file for each survivor
+        #[arg(required = true, value_name = "FILE", value_parser = home::path())]
+        survivors: Vec<PathBuf>,
+        /// Name or id of a member that is permanently lost and will never run again
+        #[arg(long, value_name = "MEMBER")]
+        destroyed: Vec<String>,
+        /// Reason for the recovery, which is recorded
+        #[arg(long, default_value = "")]
+        reason: String,
+    },
     /// Apply a plan to the survivor's data directory; then start the survivor
     #[command(after_help = "Example:\n  seachange recover apply plan.json --data ./a")]
-    Apply(ApplyArguments),
-}
-
-/// Flags of `recover collect`.
-#[derive(Debug, clap::Args)]
-pub struct CollectArguments {
-    /// Data directory of the survivor
-    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
-    pub data: PathBuf,
-}
-
-/// Flags of `recover plan`.
-#[derive(Debug, clap::Args)]
-pub struct PlanArguments {
-    /// Output of `recover collect`, one file for each survivor
-    #[arg(required = true, value_name = "FILE", value_parser = home::path())]
-    pub survivors: Vec<PathBuf>,
-    /// Name or id of a member that is permanently lost and will never run again
-    #[arg(long, value_name = "MEMBER")]
-    pub destroyed: Vec<String>,
-    /// Reason for the recovery, which is recorded
-    #[arg(long, default_value = "")]
-    pub reason: String,
-}
-
-/// Flags of `recover apply`.
-#[derive(Debug, clap::Args)]
-pub struct ApplyArguments {
-    /// Output of `recover plan`
-    #[arg(value_name = "FILE", value_parser = home::path())]
-    pub plan: PathBuf,
-    /// Data directory of the survivor that the plan names, which must be stopped
-    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
-    pub data: PathBuf,
+    Apply {
+        /// Output of `recover plan`
+        #[arg(value_name = "FILE", value_parser = home::path())]
+        plan: PathBuf,
+        /// Data directory of the survivor that the plan names, which must be stopped
+        #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+        data: PathBuf,
+    },
 }
 
 impl Command {
@@ -78,23 +65,23 @@ impl Command {
     /// Fails if a file cannot be read, no valid plan exists, or the data directory no longer matches the plan.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::Collect(CollectArguments { data }) => {
+            Command::Collect { data } => {
                 let survivor = node::collect(&environment, backend, &data).await;
                 let survivor = survivor
                     .map_err(|error| CliError::failed(format!("cannot read the survivor's data: {error}"), ""))?;
                 output::json(&Survivor::from(survivor))
             }
-            Command::Plan(PlanArguments {
+            Command::Plan {
                 survivors,
                 destroyed,
                 reason,
-            }) => {
+            } => {
                 let survivors: Vec<Survivor> = survivors.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
                 let plan = Plan::of(&survivors, &destroyed, reason)?;
                 output::progress(plan.text());
                 output::json(&plan)
             }
-            Command::Apply(ApplyArguments { plan, data }) => {
+            Command::Apply { plan, data } => {
                 let plan: Plan = read(&plan)?;
                 let (last, entry) = plan.to_recovery()?;
                 let recovery = node::recover(&environment, backend, &data, last, entry).await;

@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::{ClusterId, Index, NodeId, Recover, Term};
+use node::PlannedLog;
 use serde::{Deserialize, Serialize};
 
 use super::survivor::Survivor;
@@ -24,9 +25,6 @@ pub struct Plan {
     pub reason: String,
 }
 
-/// A cluster's id, with the index and term of the last entry in a member's log.
-pub type LogEnd = (ClusterId, (Index, Term));
-
 impl Plan {
     /// Plans a recovery from the survivor whose last entry has the highest term and, among those, the highest index.
     ///
@@ -34,40 +32,37 @@ impl Plan {
     /// Fails if the survivors belong to different clusters or form a quorum, or if a member is listed as neither a
     /// survivor nor destroyed.
     pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, CliError> {
-        let refused = |what: String, remedy: &str| CliError::failed(what, remedy);
         let best = survivors
             .iter()
             .max_by_key(|survivor| (survivor.last_term, survivor.last, survivor.node));
-        let best = best.ok_or_else(|| refused("no survivor was specified".to_owned(), ""))?;
+        let best = best.ok_or_else(|| CliError::failed("no survivor was specified", ""))?;
         if let Some(other) = survivors.iter().find(|survivor| survivor.cluster != best.cluster) {
             let what = format!(
                 "{} belongs to cluster {}, but {} belongs to cluster {}",
                 best.name, best.cluster, other.name, other.cluster
             );
-            return Err(refused(what, "Specify survivors of a single cluster."));
+            return Err(CliError::failed(what, "Specify survivors of a single cluster."));
         }
         let known = survivors.iter().flat_map(|survivor| survivor.names.clone());
         let names: BTreeMap<u64, String> = known.collect();
         let dead = resolve_members(&names, destroyed)?;
         let alive: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
         if let Some(name) = alive.iter().find_map(|node| dead.get(node)) {
-            return Err(refused(format!("{name} cannot be both destroyed and a survivor"), ""));
+            let what = format!("{name} cannot be both destroyed and a survivor");
+            return Err(CliError::failed(what, ""));
         }
         let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
         if best.voters.iter().all(|voters| is_majority(&alive, voters)) {
-            let what = "a majority of the voters has survived, so no recovery is needed".to_owned();
-            return Err(refused(
-                what,
-                "Start them, and remove the lost members with seachange members remove.",
-            ));
+            let what = "a majority of the voters has survived, so no recovery is needed";
+            let remedy = "Start them, and remove the lost members with seachange members remove.";
+            return Err(CliError::failed(what, remedy));
         }
         // Learners must be accounted for too, because one may have more entries than the other survivors.
         let is_unaccounted = |(node, _): &(&u64, &String)| !alive.contains(node) && !dead.contains_key(node);
         if let Some((node, name)) = names.iter().find(is_unaccounted) {
-            return Err(refused(
-                format!("{name} (node {node}) is a member, but is listed as neither a survivor nor destroyed"),
-                "Run recover collect on it, or list it with --destroyed if it will never run again.",
-            ));
+            let what = format!("{name} (node {node}) is a member, but is listed as neither a survivor nor destroyed");
+            let remedy = "Run recover collect on it, or list it with --destroyed if it will never run again.";
+            return Err(CliError::failed(what, remedy));
         }
         // Every committed entry is stored on a majority. If the lost members alone are not a majority, some survivor
         // therefore has it.
@@ -116,20 +111,14 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the plan is inconsistent.
-    pub fn to_recovery(&self) -> Result<(LogEnd, Recover), CliError> {
+    pub fn to_recovery(&self) -> Result<(PlannedLog, Recover), CliError> {
+        let invalid = |what: &str| CliError::failed(what, "Create the plan again.");
         if self.destroyed.contains_key(&self.survivor.node) {
-            return Err(CliError::failed(
-                "the plan names its survivor as destroyed",
-                "Create the plan again.",
-            ));
+            return Err(invalid("the plan names its survivor as destroyed"));
         }
         let (index, term) = (Index(self.survivor.last), Term(self.survivor.last_term));
-        let cluster = u64::from_str_radix(&self.survivor.cluster, 16).map_err(|_| {
-            CliError::failed(
-                format!("{:?} is not a valid cluster id", self.survivor.cluster),
-                "Create the plan again.",
-            )
-        })?;
+        let id = &self.survivor.cluster;
+        let cluster = u64::from_str_radix(id, 16).map_err(|_| invalid(&format!("{id:?} is not a valid cluster id")))?;
         let entry = Recover {
             survivor: NodeId(self.survivor.node),
             dead: self.destroyed.keys().copied().map(NodeId).collect(),
@@ -137,7 +126,8 @@ impl Plan {
             committed: Index(self.committed),
             reason: self.reason.clone(),
         };
-        Ok(((ClusterId(cluster), (index, term)), entry))
+        let (cluster, last) = (ClusterId(cluster), (index, term));
+        Ok((PlannedLog { cluster, last }, entry))
     }
 }
 
@@ -195,13 +185,9 @@ mod tests {
         let plan = plan(&[old, new], &["n3", "4", "n5"]).unwrap();
         assert_eq!((plan.survivor.node, plan.may_lose), (2, true));
         assert_eq!(plan.destroyed.keys().copied().collect::<Vec<_>>(), [3, 4, 5]);
-        assert!(
-            plan.text()
-                .contains("10 entries that may never have been acknowledged: 91 to 100"),
-            "{}",
-            plan.text()
-        );
-        assert_eq!(plan.to_recovery().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
+        assert!(plan.text().contains("91 to 100"), "{}", plan.text());
+        let (log, _) = plan.to_recovery().unwrap();
+        assert_eq!((log.cluster, log.last), (ClusterId(1), (Index(100), Term(4))));
     }
 
     #[test]
@@ -232,9 +218,9 @@ mod tests {
         let one = || survivor(1, (100, 4), 3);
         let refused = |survivors: &[Survivor], destroyed: &[&str]| plan(survivors, destroyed).unwrap_err();
         assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters has survived"));
-        assert!(refused(&[one()], &["n3"]).contains("n2 (node 2) is a member"));
+        assert!(refused(&[one()], &["n3"]).contains("n2 (node 2)"));
         assert!(refused(&[one()], &["n1", "n2", "n3"]).contains("cannot be both destroyed and a survivor"));
-        assert!(refused(&[one()], &["x"]).contains("no member is named \"x\""));
+        assert!(refused(&[one()], &["x"]).contains("\"x\""));
         let other = Survivor {
             cluster: "2".into(),
             ..survivor(2, (1, 1), 3)

@@ -11,11 +11,11 @@ use serde_json::json;
 
 use super::show::{Printer, outcome, outcome_json};
 use super::{Arguments, Tally, explain};
-use crate::cli::output;
-use crate::cli::output::JsonObject;
+use crate::cli::output::{self, JsonObject};
 use crate::commands::apps::package::Package;
 
 /// Counts the differences between two versions, and prints the first few of each kind.
+#[derive(Default)]
 pub struct Differences {
     json: bool,
     /// Maximum number of differences of each kind to print.
@@ -76,10 +76,7 @@ impl Differences {
         Differences {
             json,
             samples_max,
-            commands: 0,
-            outcomes: 0,
-            events: 0,
-            rows: 0,
+            ..Differences::default()
         }
     }
 
@@ -116,30 +113,23 @@ impl Differences {
         if !is_shown {
             return Ok(());
         }
-        let OutcomesDiffer {
-            index,
-            position: place,
-            application,
-            command,
-            real,
-            other,
-        } = differs;
+        let (index, position, command) = (differs.index, differs.position, &differs.command);
         if self.json {
             let line = JsonObject::of(&json!({
                 "what": "answer_differs",
                 "index": index.0,
-                "place": place,
-                "application": application,
+                "place": position,
+                "application": differs.application,
                 "command": command,
             }))?;
-            let line = line.with("was", &outcome_json(*index, real)?)?;
-            return output::json(&line.with("would_be", &outcome_json(*index, other)?)?);
+            let line = line.with("was", &outcome_json(index, &differs.real)?)?;
+            return output::json(&line.with("would_be", &outcome_json(index, &differs.other)?)?);
         }
         output::line(format!(
-            "entry {}, command {place}, {command}:\n  was       {}\n  would be  {}",
+            "entry {}, command {position}, {command}:\n  was       {}\n  would be  {}",
             output::grouped(index.0),
-            outcome(real),
-            outcome(other)
+            outcome(&differs.real),
+            outcome(&differs.other)
         ))
     }
 
@@ -265,11 +255,8 @@ fn strip_common_prefix<'a>(
     real: &'a [EmittedEvent],
     other: &'a [EmittedEvent],
 ) -> (&'a [EmittedEvent], &'a [EmittedEvent]) {
-    let equal = real
-        .iter()
-        .zip(other)
-        .take_while(|(ours, theirs)| ours == theirs)
-        .count();
+    let pairs = real.iter().zip(other);
+    let equal = pairs.take_while(|(ours, theirs)| ours == theirs).count();
     (&real[equal..], &other[equal..])
 }
 

@@ -9,12 +9,12 @@ use environment::{Disk, Environment, FileLock};
 use machine::{ClusterId, Index, NodeId, StateDigest};
 use node::replay::{self, LogCopy, SnapshotCopy};
 use store::format::{ReportedDigest, SNAPSHOT};
+use store::log::Identity;
 
 use super::explain;
 use crate::cli::connection;
 use crate::cli::exit::{CliError, Exit};
-use crate::cli::output;
-use crate::cli::output::Progress;
+use crate::cli::output::{self, Progress};
 
 /// The directory that receives a copy. On drop, the copy is removed if it is incomplete or temporary.
 pub struct CopyDirectory {
@@ -101,9 +101,9 @@ pub struct Copied {
 }
 
 /// Parses the value of `--from`, a URL or a bare `HOST:PORT`, into an address.
-pub fn address(url: &str) -> Result<String, String> {
-    let address = connection::address(url)?;
-    Options::new([&address]).check().map_err(|error| error.to_string())?;
+pub fn address(url: &str) -> Result<String, Error> {
+    let address = connection::bare_address(url);
+    Options::new([&address]).check()?;
     Ok(address)
 }
 
@@ -282,18 +282,19 @@ impl Copying<'_> {
         let nothing = (first <= Index(1)).then_some(Index(0));
         let snapshots = listing.snapshots.iter().map(|snapshot| Index(snapshot.index));
         let is_continued_by_log = |index: &Index| index.0.saturating_add(1) >= first.0 && *index <= last && index.0 > 0;
-        let starts: Vec<Index> = nothing
-            .into_iter()
-            .chain(snapshots.filter(is_continued_by_log))
-            .collect();
+        let mut starts = Vec::from_iter(nothing);
+        starts.extend(snapshots.filter(is_continued_by_log));
         let start = replay::start(&starts, last, from, to).map_err(stopped)?;
         start.ok_or_else(|| stopped(replay::Error::NoStart(first)))
     }
 
-    fn owner(&self, listing: &CopyRecord) -> Result<(ClusterId, NodeId), CopyError> {
+    fn owner(&self, listing: &CopyRecord) -> Result<Identity, CopyError> {
         let cluster = u64::from_str_radix(&listing.cluster, 16);
         let cluster = cluster.map_err(|_| self.unreadable(&format!("invalid cluster id {:?}", listing.cluster)))?;
-        Ok((ClusterId(cluster), NodeId(listing.node)))
+        Ok(Identity {
+            cluster: ClusterId(cluster),
+            node: NodeId(listing.node),
+        })
     }
 
     /// Returns the digests that the node reports. Omits the digest of the starting snapshot, which is in the snapshot's
@@ -315,11 +316,8 @@ impl Copying<'_> {
     }
 
     fn unreadable(&self, what: &str) -> CliError {
-        CliError::failed(
-            format!("{}: {what}", self.address),
-            "Check that the address belongs to a Seachange node.",
-        )
-        .with_code("copy_failed")
+        let remedy = "Check that the address belongs to a Seachange node.";
+        CliError::failed(format!("{}: {what}", self.address), remedy).with_code("copy_failed")
     }
 
     fn failed(&self, error: &Error) -> CopyError {
@@ -435,11 +433,10 @@ mod tests {
         let none = start(&listing(31, &[20, 101]), None).unwrap_err();
         assert!(none.contains("entry 31"), "{none}");
         assert!(start(&listing(31, &[30]), Some(30)).unwrap_err().contains("entry 30"));
-        assert!(
-            start(&listing(1, &[]), Some(101))
-                .unwrap_err()
-                .contains("not known to be committed")
-        );
+        let Err(CopyError::Stopped(error)) = copying.start(&listing(1, &[]), Some(Index(101)), None) else {
+            panic!("entry 101 is not committed");
+        };
+        assert_eq!(error.downcast_ref::<CliError>().unwrap().code, "not_committed");
         let mut newer = listing(31, &[30]);
         newer.snapshot_format = SNAPSHOT.number + 1;
         assert!(start(&newer, None).unwrap_err().contains("format"));

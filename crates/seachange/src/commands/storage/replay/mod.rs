@@ -12,18 +12,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use client::wire::{EventRecord, Row};
+use environment::Environment;
 use environment::channel::oneshot;
-use environment::{Environment, Instant};
 use host::Registry;
 use machine::{Catalog, Failure, Index, Outcome, Read, ReadValue, RequestView};
 use node::replay::{Archive, Checkpointed, Error, Proof, Replay, Source, Step, Witness};
 use serde_json::json;
-use store::state::{Backend, FjallBackend, FjallOptions};
 
 use crate::cli::exit::CliError;
-use crate::cli::home;
 use crate::cli::interrupt::unless_interrupted;
-use crate::cli::output;
+use crate::cli::{home, output};
+use crate::commands::members::recover::backend;
 pub use compare::Differences;
 use record::Recorder;
 use show::Printer;
@@ -268,7 +267,8 @@ impl Arguments {
             self.keep_events(step, &mut last_events);
         }
         let not_reached = archive.reported_after(replay.applied());
-        show.end(&tally, &replay, not_reached, seconds(environment, started))?;
+        let seconds = (environment.clock.now() - started).as_secs_f64();
+        show.end(&tally, &replay, not_reached, seconds)?;
         let catalog = Arc::clone(replay.catalog());
         if let Some(package) = &self.package {
             // The comparison also checks its final digests against production.
@@ -307,10 +307,6 @@ impl Arguments {
 
     fn open(&self, data: &Path, environment: &Environment) -> anyhow::Result<Archive> {
         let scratch = tempfile::tempdir()?;
-        let backend = |directory: &Path| {
-            let backend = FjallBackend::open(directory, FjallOptions::default())?;
-            Ok(Arc::new(backend) as Arc<dyn Backend>)
-        };
         let checkpoint = Checkpointed {
             backend: &backend,
             scratch: scratch.path(),
@@ -335,9 +331,7 @@ impl Arguments {
             && !replay.catalog().has_stream(wanted)
         {
             let index = replay.applied();
-            return Err(
-                CliError::failed(format!("no application has a stream {wanted} as of entry {index}"), "").into(),
-            );
+            anyhow::bail!("no application has a stream {wanted} as of entry {index}");
         }
         for event in last_events {
             let record = EventRecord {
@@ -383,7 +377,13 @@ impl Arguments {
             }
             match pairs.last() {
                 Some((last, _)) if more && left > 0 => start = [last, &b"\0"[..]].concat().into(),
-                Some(_) if more => return self.print_truncation_notice(),
+                Some(_) if more => {
+                    let limit = self.limit;
+                    output::progress(format!(
+                        "Only the first {limit} rows are shown: raise --limit to see more."
+                    ));
+                    return Ok(());
+                }
                 Some(_) | None => return Ok(()),
             }
         }
@@ -399,19 +399,6 @@ impl Arguments {
         };
         output::json(&output::JsonObject::of(&json!({ "what": "row" }))?.with("row", &row)?)
     }
-
-    fn print_truncation_notice(&self) -> anyhow::Result<()> {
-        output::progress(format!(
-            "Only the first {} rows are shown: raise --limit to see more.",
-            self.limit
-        ));
-        Ok(())
-    }
-}
-
-/// Returns the seconds that have elapsed since the given time.
-fn seconds(environment: &Environment, started: Instant) -> f64 {
-    (environment.clock.now() - started).as_secs_f64()
 }
 
 /// Returns an error if any digest differs from production.
@@ -503,9 +490,10 @@ mod tests {
             firsts: Vec::new(),
             proofs,
         });
-        conclude(&tally, &Catalog::default())
-            .err()
-            .map(|error| error.to_string())
+        conclude(&tally, &Catalog::default()).err().map(|error| {
+            assert_eq!(error.downcast_ref::<CliError>().unwrap().code, "replay_differs");
+            error.to_string()
+        })
     }
 
     #[test]
@@ -513,7 +501,7 @@ mod tests {
         assert_eq!(conclusion(vec![]), None);
         assert_eq!(conclusion(vec![proof(5, 7)]), None);
         let error = conclusion(vec![proof(5, 7), proof(6, 8), proof(7, 8)]).expect("they differ");
-        assert!(error.contains("2 of 3 digests differ, the first at entry 6"), "{error}");
+        assert!(error.contains("2 of 3") && error.contains("entry 6"), "{error}");
         let mut streams = proof(5, 7);
         streams.streams_equal = false;
         assert!(

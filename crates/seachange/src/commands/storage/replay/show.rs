@@ -88,11 +88,8 @@ impl Printer {
         for first in step.firsts.iter().filter(|first| first.index >= from) {
             self.first(first)?;
         }
-        for proof in step
-            .proofs
-            .iter()
-            .filter(|proof| step.index >= from || !proof.is_equal())
-        {
+        let is_shown = |proof: &&Proof| step.index >= from || !proof.is_equal();
+        for proof in step.proofs.iter().filter(is_shown) {
             self.proof(proof, catalog)?;
         }
         Ok(())

@@ -13,8 +13,7 @@ use serde_json::json;
 
 use self::staging::Staging;
 use crate::cli::exit::CliError;
-use crate::cli::home;
-use crate::cli::output;
+use crate::cli::{home, output};
 use crate::commands::members::recover::{backend, warnings};
 
 /// Flags of `restore`.
@@ -91,10 +90,7 @@ impl Arguments {
         if let Some(notice) = security::inherited_tls(&old, options) {
             output::progress(notice);
         }
-        let (cluster, from) = (
-            format!("{:016x}", restored.cluster.0),
-            format!("{:016x}", restored.from.0),
-        );
+        let [cluster, from] = [restored.cluster, restored.from].map(|id| format!("{:016x}", id.0));
         if self.json {
             return output::json(&json!({
                 "cluster": cluster,

@@ -29,18 +29,12 @@ pub fn inherited_tls(old: &Catalog, options: RestoreOptions<'_>) -> Option<Strin
         return None;
     }
     let mut settings = Vec::from_iter(security.tls_only.then(|| "requires TLS".to_owned()));
-    settings.extend(
-        security
-            .trusted
-            .keys()
-            .map(|fingerprint| format!("trusts the certificate authority {fingerprint}")),
-    );
-    settings.extend(
-        security
-            .distrusted
-            .iter()
-            .map(|fingerprint| format!("distrusts the certificate authority {fingerprint}")),
-    );
+    for fingerprint in security.trusted.keys() {
+        settings.push(format!("trusts the certificate authority {fingerprint}"));
+    }
+    for fingerprint in &security.distrusted {
+        settings.push(format!("distrusts the certificate authority {fingerprint}"));
+    }
     Some(format!(
         "Like the old cluster, the restored cluster {}. Start its nodes with --ca and --certificate: a node without a certificate \
          cannot enforce this, and accepts plaintext on loopback or with --insecure-network.",

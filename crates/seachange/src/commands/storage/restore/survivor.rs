@@ -50,7 +50,11 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         committed: survivor.committed,
         reason: "restored from the directory of a survivor".to_owned(),
     };
-    let recovered = node::recover(environment, backend, &copy, (survivor.cluster, survivor.last), recovery).await;
+    let log = node::PlannedLog {
+        cluster: survivor.cluster,
+        last: survivor.last,
+    };
+    let recovered = node::recover(environment, backend, &copy, log, recovery).await;
     recovered.map_err(|error| refused(error.to_string()))?;
     let any_port = || Some("127.0.0.1:0".to_owned());
     let flags = Flags {
