@@ -2,20 +2,23 @@
 
 use std::sync::Arc;
 
+use environment::channel::Semaphore;
 use environment::{Environment, Listener};
 use machine::{Cluster, MeterNumber, Topics, Version};
 
-use crate::apps::checks::{ModuleCheck, ProgramCheck};
+use crate::api::routes::routes;
+use crate::authenticator::{AuthOptions, Authenticator};
+use crate::cluster::status;
 use crate::documents::collections;
 use crate::frames::Frames;
-use crate::http::{self, Api};
 use crate::kafka::Broker;
-use crate::limits::Limits;
+use crate::limits::{BLOB_UPLOADS_MAX, Limits, MODULE_UPLOADS_MAX};
 use crate::routing::router::Router;
-use crate::security::authenticator::{AuthOptions, Authenticator};
 use crate::server::connection::ConnectionContext;
 use crate::server::listener::{self, EdgeHandle, Server};
 use crate::server::workers::Workers;
+use crate::service::Api;
+use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
 use crate::telemetry::{ObserveOptions, Observer};
 
 /// The configuration of a node's client-facing servers.
@@ -32,7 +35,7 @@ pub struct EdgeOptions {
     /// The native application versions that are linked into this binary.
     pub linked: Vec<(String, Version)>,
     /// The application that implements collections of documents. Without it, there are no collections.
-    pub documents: Option<crate::Documents>,
+    pub documents: Option<Documents>,
     /// The binary's version, which is reported in the client protocol's handshake.
     pub binary: String,
     /// The fuel meter for a new version whose plan does not specify one.
@@ -137,17 +140,30 @@ impl Edge {
         ));
         let frames = Frames::new(server.clone(), cluster.clone(), router.clone(), authenticator.clone());
         let workers = Arc::new(Workers::new(environment));
-        let api = Api::new(
-            &server,
-            cluster.clone(),
+        let linked = options.linked.iter();
+        let api = Arc::new(Api {
+            environment: server.environment.clone(),
+            cluster: cluster.clone(),
             router,
-            &options,
-            authenticator.clone(),
-            workers.clone(),
-        );
-        let api = Arc::new(api);
+            limits: server.limits.clone(),
+            module_check: options.module_check,
+            program_check: options.program_check,
+            linked: linked
+                .map(|(name, version)| status::show_linked(name, *version))
+                .collect(),
+            documents: options.documents,
+            uploads: Semaphore::new(MODULE_UPLOADS_MAX),
+            blobs: Semaphore::new(BLOB_UPLOADS_MAX),
+            draining: server.draining.clone(),
+            stopping: server.stopping.clone(),
+            binary: options.binary,
+            meter: options.meter,
+            allowed_hosts: options.allowed_hosts,
+            authenticator: authenticator.clone(),
+            workers: workers.clone(),
+        });
         collections::upgrade::start(&api);
-        let context = ConnectionContext::new(server.clone(), http::routes(api), Arc::new(frames));
+        let context = ConnectionContext::new(server.clone(), routes(api), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {
             let broker = Broker::start(&server, cluster, port.topics, authenticator, workers, port.address);

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use proptest::prelude::*;
 
 use crate::allocations::peak_bytes;
-use crate::http::TestedQuery as UrlQuery;
+use crate::http::extract::UrlQuery;
 use crate::mutations::{cases, hostile};
 use crate::server::sniff::{Protocol, detect};
 

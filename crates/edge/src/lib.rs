@@ -7,8 +7,10 @@
 //!
 //! [`gateway::serve`] runs a proxy on the same listener code. It needs only the addresses of a cluster.
 
+mod api;
 mod apps;
 mod assemble;
+mod authenticator;
 mod blobs;
 mod cluster;
 mod codes;
@@ -30,19 +32,18 @@ mod tables;
 mod telemetry;
 mod wording;
 
-pub use apps::checks::{CompiledPrograms, ModuleCheck, ProgramCheck};
 pub use apps::convert::ContractError;
 pub use assemble::{Edge, EdgeOptions, KafkaPort};
-pub use documents::collections::Documents;
+pub use authenticator::AuthOptions;
 pub use limits::Limits;
-pub use security::authenticator::AuthOptions;
 pub use server::listener::{Drained, EdgeHandle};
+pub use service::embedded::{CompiledPrograms, Documents, ModuleCheck, ProgramCheck};
 pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]
 pub fn openapi() -> bytes::Bytes {
-    http::openapi::text()
+    api::openapi::text()
 }
 
 /// Converts a manifest from the public API's type to the log's type. The state machine validates it.

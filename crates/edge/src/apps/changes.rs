@@ -7,9 +7,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use client::wire;
 use client::wire::{
-    AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, NodeReadiness, PlanRequest, Planned,
+    self, AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, NodeReadiness, PlanRequest, Planned,
     StepRequest, StepTaken, WithoutRequest,
 };
 use futures::FutureExt;
@@ -18,22 +17,19 @@ use machine::{
     RevertCause, Stage, Upgrade,
 };
 
-use super::redact;
-use super::rehearsal;
 pub(crate) use super::service::step_named;
 use super::service::{self, StepChange, StepResponse};
+use super::{redact, rehearsal};
 use crate::codes::ApiError;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::feed::{Feed, FeedFormat, last_event_id};
 use crate::http::json::{parse, parse_optional};
-use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, Now};
+use crate::http::media::{self, Media};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
 use crate::members;
 use crate::principal::principal_of;
-use crate::service::{Call, Written};
+use crate::service::{Api, Call, Now, Written};
 use crate::tables::conversion;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -146,7 +142,7 @@ pub(crate) async fn show(
     responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
 )]
 pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Written<Planned>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let input = service::parse_plan(&request.body)?;
     service::plan(&api, Call { input, request }).await
@@ -172,7 +168,7 @@ pub(crate) async fn step(
     request: Request,
 ) -> Result<Written<StepResponse>, ApiError> {
     let step = step_named(&step)?;
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let requested: StepRequest = parse_optional(&request.body, "a step, {\"reason\"} or an empty body")?;
     let input = StepChange {
@@ -199,7 +195,7 @@ pub(crate) async fn without(
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes")
         .await?;

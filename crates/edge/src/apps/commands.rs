@@ -10,12 +10,11 @@ use serde_json::value::RawValue;
 
 use super::service::{self, Command};
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{CALL, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::openapi::problems::{CALL, WRITE, problems};
-use crate::service::{Call, Written, idempotency_key};
+use crate::http::media::{self, Media};
+use crate::service::body::BodyOptions;
+use crate::service::{Api, Call, Written, idempotency_key};
 
 problems!(Problems: WRITE, CALL, &[
     Code::UnknownApplication, Code::UnknownCommand, Code::UnknownCommandVersion, Code::SessionExpired,
@@ -64,12 +63,12 @@ pub(crate) async fn submit(
     request: Request,
 ) -> Result<Written<CommandReply>, ApiError> {
     service::check_names(&application, &command)?;
-    let is_bytes = body::is_bytes(request.headers());
+    let is_bytes = media::is_bytes(request.headers());
     if !is_bytes {
-        body::check_media(request.headers(), Media::Json)?;
+        media::check_media(request.headers(), Media::Json)?;
     }
     let key = idempotency_key(request.headers())?;
-    let expected = body::BodyOptions {
+    let expected = BodyOptions {
         bytes_max: machine::limits::COMMAND_BYTES_MAX,
         what: "a command's payload",
         as_is: is_bytes,

@@ -9,11 +9,10 @@ use machine::change::{self, Preview};
 
 use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
-use crate::http::openapi::problems::{READ, problems};
+use crate::http::error_sets::{READ, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 use crate::tables::{moves, timers};
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
@@ -36,7 +35,7 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
     responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
 )]
 pub(crate) async fn run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let principal = request.principal();
     let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;

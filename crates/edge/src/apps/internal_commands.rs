@@ -8,9 +8,9 @@ use client::wire::{Code, InternalCommands};
 use machine::ReadError;
 
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::service::Api;
 
 problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 

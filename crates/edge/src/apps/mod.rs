@@ -2,7 +2,6 @@
 
 pub(crate) mod batch;
 pub(crate) mod changes;
-pub(crate) mod checks;
 pub(crate) mod commands;
 pub(crate) mod convert;
 pub(crate) mod dry_run;
@@ -30,9 +29,9 @@ use machine::{Application, ApplicationVersion, ArchivedVersion, Catalog, Consist
 use self::convert::show_version;
 pub(crate) use self::convert::{read_contract, read_manifest};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};
-use crate::http::openapi::problems::{ANY, problems};
+use crate::service::Api;
 use crate::tables::{conversion, indexes, moves};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);

@@ -9,10 +9,9 @@ use machine::limits::MODULE_BYTES_MAX;
 
 use super::service::{self, Module};
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::http::error_sets::{WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::openapi::problems::{WRITE, problems};
-use crate::service::{Call, Written};
+use crate::service::{Api, Call, Written};
 
 problems!(Problems: WRITE, &[Code::ModuleInvalid, Code::ModuleDigestMismatch, Code::ModuleIncomplete]);
 

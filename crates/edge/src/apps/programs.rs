@@ -5,9 +5,9 @@ use environment::channel::oneshot;
 use environment::timeout;
 use machine::{Contract, Manifest, SubmitError, TransformError, Upcast};
 
-use super::checks::CompiledPrograms;
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::service::Api;
+use crate::service::embedded::CompiledPrograms;
 
 /// Rejects a plan with a program that does not compile. No node could prepare such a plan, and it would block all other
 /// plans.

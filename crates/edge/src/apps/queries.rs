@@ -10,14 +10,13 @@ use machine::{Read, ReadValue};
 use serde_json::value::RawValue;
 
 use crate::codes::{self, ApiError};
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{CALL, READ, problems};
 use crate::http::extract::{UrlPath, UrlQuery};
-use crate::http::openapi::problems::{CALL, READ, problems};
-use crate::http::{Api, consistency};
-use crate::routing::cutover_redirect;
+use crate::http::media::Media;
+use crate::http::{consistency, media};
 use crate::routing::forward::Forward;
-use crate::routing::successor;
+use crate::routing::{cutover_redirect, successor};
+use crate::service::Api;
 
 problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::UnsupportedMediaType]);
 
@@ -46,7 +45,7 @@ pub(crate) async fn run(
         request.from_peer || request.targets_this_cluster || parameters.consistency == Consistency::Stale;
     loop {
         if !accepts_local_state {
-            cutover_redirect::up_to_date(&api).await?;
+            cutover_redirect::up_to_date(&api.router).await?;
         }
         let fences = api.cluster.catalog().cluster.service.fences;
         let reply = run_locally(&api, application.clone(), query.clone(), &parameters, &request).await?;
@@ -62,7 +61,7 @@ pub(crate) async fn run(
 
 /// Buffers a query's payload.
 async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     api.buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
         .await
 }

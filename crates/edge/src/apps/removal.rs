@@ -8,13 +8,12 @@ use client::wire::{ApplicationPurged, ApplicationRemoved, Code, RemovalRequest, 
 use machine::{Body, PurgeApplication, PurgeTable, RemoveApplication};
 
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse_optional;
-use crate::http::openapi::problems::{WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
 
@@ -33,7 +32,7 @@ pub(crate) async fn remove(
     UrlPath(application): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a removal request")
         .await?;

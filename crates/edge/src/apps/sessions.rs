@@ -8,10 +8,11 @@ use client::wire::SessionOpened;
 use machine::{Body, Decision};
 
 use crate::codes::{self, ApiError};
-use crate::http::openapi::problems::{WRITE, problems};
-use crate::http::{Api, write_response};
+use crate::http::error_sets::{WRITE, problems};
+use crate::http::write_response;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::router::Routed;
+use crate::service::Api;
 
 problems!(Problems: WRITE);
 

@@ -8,9 +8,10 @@ use client::wire::{ApplicationUsage, Check, CommandUsage, ConsistencyParameter, 
 use machine::{Consistency, Index, PlanApplication, Read, ReadValue, Safeguards, Usage, change};
 
 use crate::codes::{self, ApiError};
+use crate::http::consistency;
+use crate::http::error_sets::{READ, problems};
 use crate::http::extract::{UrlPath, UrlQuery};
-use crate::http::openapi::problems::{READ, problems};
-use crate::http::{Api, consistency};
+use crate::service::Api;
 use crate::tables::timers;
 
 problems!(Problems: READ);

@@ -19,11 +19,11 @@ use serde::Deserialize;
 
 use self::upload::Upload;
 use crate::codes::{self, ApiError};
-use crate::http::body::BodyOptions;
+use crate::http::consistency;
+use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
-use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
-use crate::http::{Api, consistency};
-use crate::service::{RequestContext, idempotency_key};
+use crate::service::body::BodyOptions;
+use crate::service::{Api, RequestContext, idempotency_key};
 use crate::tables::{row_path, service};
 
 /// The application table that stores the chunks.

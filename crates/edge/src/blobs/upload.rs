@@ -8,11 +8,10 @@ use machine::{Digest, FailureCode, IdempotencyKey, Outcome, Reply, Sequence, upl
 
 use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::limits::CHUNK_BYTES;
 use crate::routing::forward::Forward;
 use crate::routing::router::PendingWrite;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// A request body in memory, with the blob reference that identifies it once it is stored.
 pub(crate) struct Upload {

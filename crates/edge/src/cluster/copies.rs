@@ -12,9 +12,9 @@ use client::wire::{ChunkParameters, Code, CopiedSnapshot, CopyRecord, EntriesPar
 use machine::{CopyId, Index, ReadError};
 
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::openapi::problems::{ANY, problems};
+use crate::service::Api;
 
 impl Parameters for EntriesParameters {
     const NAMES: &'static [&'static str] = &["from"];

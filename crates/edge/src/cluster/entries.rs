@@ -9,13 +9,12 @@ use client::wire::{Code, SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 use machine::{Body, Index, SkipEntry, Skipped};
 
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse_optional;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
@@ -35,7 +34,7 @@ pub(crate) async fn skip(
     UrlPath(entry): UrlPath<u64>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a skip request")
         .await?;

@@ -11,13 +11,12 @@ use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
 
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::json::parse_optional;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::members;
+use crate::service::Api;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
@@ -76,7 +75,7 @@ pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
     responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), Problems),
 )]
 pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
         .await?;

@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Response};
 use client::wire::TraceList;
 
 use super::status;
-use crate::http::Api;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::http::error_sets::{ANY, problems};
+use crate::service::Api;
 use crate::telemetry::routes::PAGE_TYPE;
 
 problems!(NoProblems: ANY);

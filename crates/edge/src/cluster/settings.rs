@@ -9,14 +9,13 @@ use client::wire::{Code, SettingChanged, SettingList, SettingRecord, SettingRequ
 use machine::{Body, ChangeSetting, Setting};
 
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
@@ -58,7 +57,7 @@ pub(crate) async fn set(
     request: Request,
 ) -> Result<Response, ApiError> {
     let setting = named(&name)?;
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
         .await?;

@@ -11,9 +11,9 @@ use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRe
 use machine::Index;
 
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::openapi::problems::{ANY, problems};
+use crate::service::Api;
 
 impl Parameters for ChunkParameters {
     const NAMES: &'static [&'static str] = &["from"];
@@ -94,6 +94,6 @@ pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRec
         name: api.cluster.catalog().node_name(api.cluster.status().node),
         index: scanned.index.0,
         rows: scanned.rows,
-        troubles: api.cluster.status().problems,
+        troubles: api.cluster.status().problems.iter().map(ToString::to_string).collect(),
     }))
 }

@@ -7,16 +7,15 @@ use axum::Json;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderName, StatusCode, header};
 use bytes::Bytes;
-use client::wire;
-use client::wire::{Code, Health, HealthCode, Readiness};
+use client::wire::{self, Code, Health, HealthCode, Readiness};
 use environment::timeout;
 use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
 
-use crate::http::Api;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::http::error_sets::{ANY, problems};
 use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
 use crate::members;
+use crate::service::Api;
 
 /// The maximum number of failed timers that are counted per application.
 const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
@@ -47,6 +46,7 @@ pub(super) async fn details(api: &Api, with_failed_timers: bool) -> wire::Status
     let backlog = api.cluster.timer_backlog();
     let backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
     let mut details = wire::StatusDetails::new(of_node(api), backlog);
+    super::health::set_problems(api, &mut details);
     if with_failed_timers {
         let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(api)).await;
         details.failed_timers = counted.ok().and_then(Result::ok);
@@ -117,7 +117,7 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
             .last()
             .map(|last| last.request.held.0),
         parked: status.parked,
-        troubles: status.problems,
+        troubles: status.problems.iter().map(ToString::to_string).collect(),
         served_at: catalog
             .cluster
             .service

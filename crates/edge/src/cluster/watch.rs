@@ -14,14 +14,13 @@ use machine::{Caller, Catalog, Index};
 use serde::Deserialize;
 
 use super::status;
-use crate::apps;
-use crate::apps::changes;
+use crate::apps::{self, changes};
 use crate::codes::ApiError;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::feed::{Feed, FeedFormat, last_event_id};
-use crate::http::openapi::problems::{ANY, problems};
-use crate::http::{Api, Now};
 use crate::limits::{FOLLOW_PAUSE, WATCH_PAUSE};
+use crate::service::{Api, Now};
 
 problems!(Problems: ANY);
 

@@ -9,8 +9,8 @@ use machine::limits::KEY_BYTES_MAX;
 
 use super::collections::manifest;
 use crate::codes::ApiError;
-use crate::http::Api;
 use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
+use crate::service::Api;
 
 pub(super) fn invalid(detail: &str) -> ApiError {
     ApiError::new(Code::DocumentInvalid, format!("{detail}; the request had no effect"))

@@ -23,13 +23,12 @@ use serde_json::value::RawValue;
 use self::collections::APPLICATION;
 use self::service::{DocumentList, Stored, expires_at, missing, read_row};
 use crate::codes::{self, ApiError};
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
-use crate::http::{Api, INDEX_HEADER, consistency};
-use crate::service::RequestContext;
+use crate::http::media::Media;
+use crate::http::{INDEX_HEADER, consistency, media};
+use crate::service::{Api, RequestContext};
 use crate::{blobs, tables};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
@@ -350,7 +349,7 @@ pub(super) async fn bulk(
                  write";
         return Err(ApiError::malformed(detail));
     }
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
@@ -384,7 +383,7 @@ async fn write_one(
     let if_match = entity_tags(&headers, &header::IF_MATCH)?;
     let (document, file) = match how {
         DocumentHow::Delete => (None, None),
-        DocumentHow::Create | DocumentHow::Replace if body::check_media(&headers, Media::Json).is_err() => {
+        DocumentHow::Create | DocumentHow::Replace if media::check_media(&headers, Media::Json).is_err() => {
             let permit = blobs::admit(api, &headers).await?;
             let upload = blobs::receive(api, APPLICATION, Some(collection), request).await?;
             (None, Some((upload, permit)))
@@ -416,7 +415,7 @@ async fn write_one(
 }
 
 async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let bytes_max = machine::limits::COMMAND_BYTES_MAX;
     let request = api.buffer_request(request, bytes_max, "a document").await?;
     serde_json::from_slice(&request.body).map_err(|error| {

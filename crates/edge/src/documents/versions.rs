@@ -13,8 +13,8 @@ use machine::{Consistency, Read, ReadValue};
 use super::collections::{APPLICATION, HISTORY};
 use super::service::{Document, DocumentList, Stored, as_unknown_collection, read_row};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::http::cursor::{self, Range};
+use crate::service::Api;
 use crate::tables;
 
 /// The number of hexadecimal digits in the version number at the end of a key.

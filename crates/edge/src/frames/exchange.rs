@@ -18,9 +18,9 @@ use super::Frames;
 use super::batcher::{CommandBatcher, Job};
 use super::handlers::Responses;
 use super::pipe::Pipe;
+use crate::authenticator::AuthenticatedClient;
 use crate::codes::ApiError;
 use crate::limits;
-use crate::security::authenticator::AuthenticatedClient;
 use crate::server::error::{CONNECTION, ConnectionError, error_frame};
 
 /// The state of the connection's input side.

@@ -12,9 +12,9 @@ use machine::{
 
 use super::batcher::{Commands, Job};
 use super::{Frames, SUBMIT};
+use crate::authenticator::AuthenticatedClient;
 use crate::codes::{self, ApiError};
 use crate::routing::successor;
-use crate::security::authenticator::AuthenticatedClient;
 use crate::server::error::error_frame;
 use crate::telemetry::CompletedCommand;
 

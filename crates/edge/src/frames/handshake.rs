@@ -5,8 +5,8 @@ use client::wire::frames::{FromClient, FromServer, Hello, HelloAnswer, VERSION_M
 use environment::{Stream, timeout};
 
 use super::pipe::{self, Pipe};
+use crate::authenticator::AuthenticatedClient;
 use crate::codes::ApiError;
-use crate::security::authenticator::AuthenticatedClient;
 use crate::server::error::{CONNECTION, ConnectionError, error_frame};
 use crate::server::listener::Server;
 

@@ -18,11 +18,11 @@ use client::wire::limits::HELLO_ADDRESSES_MAX;
 use environment::{BoxFuture, Stream, timeout};
 use machine::{Action, Cluster, ClusterId, Right};
 
+use crate::authenticator::{AuthenticatedClient, Authenticator, TransportInfo};
 use crate::codes::ApiError;
 use crate::limits::CATCH_UP_TIME_MAX;
 use crate::routing::router::Router;
 use crate::routing::successor;
-use crate::security::authenticator::{AuthenticatedClient, Authenticator, TransportInfo};
 use crate::server::connection::Backend;
 use crate::server::error::ConnectionError;
 use crate::server::listener::Server;

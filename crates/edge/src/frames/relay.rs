@@ -12,8 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::handshake::FramedConnection;
 use super::pipe::Pipe;
+use crate::authenticator;
 use crate::routing::proxy::Upstream;
-use crate::security::authenticator;
 use crate::server::error::{CONNECTION, ConnectionError};
 use crate::server::listener::Server;
 

@@ -7,9 +7,9 @@ use client::wire::frames::{Hello, HelloAnswer};
 use environment::{BoxFuture, Stream};
 
 use super::Gateway;
+use crate::authenticator::{self, AuthenticatedClient, TransportInfo};
 use crate::codes::ApiError;
 use crate::frames::handshake::{FramedConnection, negotiate_version};
-use crate::security::authenticator::{self, AuthenticatedClient, TransportInfo};
 use crate::server::connection::Backend;
 use crate::server::error::ConnectionError;
 

@@ -12,15 +12,15 @@ use axum::routing::{any, get};
 use client::wire::{Code, Health};
 
 use super::Gateway;
+use crate::api::routes::TABLE;
+use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
+use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::http::routes::TABLE;
-use crate::http::{headers, origin_check};
 use crate::principal::PRINCIPAL_HEADER;
 use crate::routing::proxy;
-use crate::security::authenticate;
-use crate::security::authenticator::TransportInfo;
 use crate::security::route_permission::RoutePermission;
+use crate::security::{authenticate, origin_check};
 use crate::telemetry::routes::{PAGE_TYPE, measure, route_label};
 
 const FORWARDED_PREFIX: &str = "/v1/";
@@ -69,7 +69,7 @@ fn identify(gateway: &Gateway, request: &mut Request) -> Result<(), ApiError> {
     let transport = request.extensions().get::<TransportInfo>();
     let transport = transport.ok_or_else(|| ApiError::new(Code::Internal, "the request has no connection"))?;
     let security = &gateway.server.security;
-    let client = if RoutePermission::of(request) == RoutePermission::Public {
+    let client = if RoutePermission::of(TABLE, request) == RoutePermission::Public {
         security.require_secured(transport.is_secure, transport.peer.ip())?;
         transport.client(None, None)
     } else {
@@ -99,7 +99,7 @@ fn not_ready(gateway: &Gateway, is_responding: bool) -> Option<&'static str> {
     if gateway.server.draining.is_triggered() || gateway.server.stopping.is_triggered() {
         return Some("the gateway is stopping");
     }
-    (!is_responding).then_some("no cluster is responding to the gateway")
+    (!is_responding).then_some("the gateway cannot reach a cluster that has a leader with a quorum")
 }
 
 async fn ready(State(gateway): State<Arc<Gateway>>) -> Response {

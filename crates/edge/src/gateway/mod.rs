@@ -14,10 +14,10 @@ use credentials::TlsReloader;
 use environment::{Environment, Listener};
 use machine::ClusterId;
 
+use crate::authenticator::AuthOptions;
 use crate::codes::ApiError;
 use crate::limits::Limits;
 use crate::routing::proxy::Upstream;
-use crate::security::authenticator::AuthOptions;
 use crate::server::connection::ConnectionContext;
 use crate::server::listener::{self, EdgeHandle, Server};
 

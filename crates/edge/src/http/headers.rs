@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
-use super::body::PLAIN_JSON;
+use super::media::{PLAIN_JSON, media_type};
 use crate::codes::ApiError;
 
 /// The only patch format that `PATCH` routes implement (RFC 7396).
@@ -42,12 +42,6 @@ pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Respo
     let detail = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
          gzip";
     ApiError::malformed(detail).into_response()
-}
-
-/// Returns the media type of a `Content-Type` value, in lowercase and without parameters.
-pub(crate) fn media_type(value: &HeaderValue) -> String {
-    let text = String::from_utf8_lossy(value.as_bytes());
-    text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
 fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {

@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, B
 
 use super::Broker;
 use super::fetch_session::FetchSession;
+use crate::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::limits::INPUT_BYTES;
-use crate::security::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::server::error::ConnectionError;
 
 /// A future that resolves to a response frame, which may be empty, or to the reason for closing the connection instead.

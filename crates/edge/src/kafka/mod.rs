@@ -32,9 +32,9 @@ use machine::kafka::{Code, KafkaError};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
 use self::coordinator::Coordinator;
+use crate::authenticator::{Authenticator, TransportInfo};
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
-use crate::migration::access_cutover;
-use crate::security::authenticator::{Authenticator, TransportInfo};
+use crate::routing::access_cutover;
 use crate::server::connection::KafkaBackend;
 use crate::server::error::ConnectionError;
 use crate::server::listener::Server;

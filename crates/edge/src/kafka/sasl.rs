@@ -6,7 +6,7 @@ use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake,
 use machine::kafka::{Code, KafkaError};
 
 use super::connection::Connection;
-use crate::security::authenticator::{MECHANISMS, SaslStep};
+use crate::authenticator::{MECHANISMS, SaslStep};
 
 /// The maximum session lifetime reported to a client. The timers of some clients overflow at less than a month.
 const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;

@@ -11,14 +11,13 @@ use machine::Body;
 use machine::kafka::{ChangeTopic, TopicStep};
 
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
@@ -107,7 +106,7 @@ pub(crate) async fn delete(
 }
 
 async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
     let input = parse(&request.body, "{\"partitions\", \"configs\"}")?;
     Ok((request, input))

@@ -16,13 +16,12 @@ use machine::{Body, Catalog, MemberUpdate, NodeId, UpdateMember};
 pub(crate) use self::plan::resolve_names;
 pub(crate) use self::render::show;
 use crate::codes::{self, ApiError};
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(Problems: ANY);
 problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
@@ -119,7 +118,7 @@ pub(super) async fn update(
     UrlPath(member): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a member request")
         .await?;

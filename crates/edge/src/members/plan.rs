@@ -7,16 +7,15 @@ use client::wire::{Code, MembersRequest};
 use machine::{Catalog, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers};
 
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
 use crate::http::json::parse;
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
+use crate::service::Api;
 
 /// Parses a membership request. Also returns the buffered request, so that it can be forwarded to the leader.
 pub(super) async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
         .await?;

@@ -14,14 +14,13 @@ use machine::{Body, Change, ChangeId, ControlMigration, Migration, MigrationTabl
 use super::service;
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, check_numbers};
+use crate::http::media::Media;
+use crate::http::{check_numbers, media};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, ROWS_BODY_BYTES_MAX};
-use crate::service::{Call, RequestContext, Written};
+use crate::service::{Api, Call, RequestContext, Written};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
@@ -65,7 +64,7 @@ pub(crate) async fn plan(
     context: RequestContext,
     request: Request,
 ) -> Result<Written<Planned>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a migration")
         .await?;
@@ -91,7 +90,7 @@ pub(crate) async fn send_rows(
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Written<MigrationRowsTaken>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, ROWS_BODY_BYTES_MAX, "rows").await?;
     let json = request.body.clone();
     let parsing = move || parse(&json, "{\"table\", \"rows\": [{\"key\", \"document\"}], \"all\"}");
@@ -113,7 +112,7 @@ pub(crate) async fn control(
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let requested: MigrationStep = parse(&request.body, "{\"paused\", \"rows_per_second\", \"skip\"}")?;
     check_numbers([requested.rows_per_second])?;

@@ -1,6 +1,5 @@
 //! Migration from another cluster, and the cutover between two clusters.
 
-pub(crate) mod access_cutover;
 pub(crate) mod handover;
 pub(crate) mod migrations;
 mod remote;

@@ -5,8 +5,8 @@ use client::{Admin, Error, Options};
 use machine::ClusterId;
 
 use crate::codes::ApiError;
-use crate::http::Api;
 use crate::limits::OTHER_CLUSTER_TIME_MAX;
+use crate::service::Api;
 
 /// Returns a client for another cluster. Its requests are served by that cluster itself, even after a handover.
 pub(crate) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, ApiError> {

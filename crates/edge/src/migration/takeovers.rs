@@ -11,14 +11,12 @@ use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
 use super::{handover, service};
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::{Call, RequestContext, Written};
+use crate::service::{Api, Call, RequestContext, Written};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused]);
@@ -70,7 +68,7 @@ pub(crate) async fn plan(
     context: RequestContext,
     request: Request,
 ) -> Result<Written<Planned>, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a takeover")
         .await?;

@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use client::wire::{Code, HERE_HEADER};
 use environment::timeout;
 
+use super::router::Router;
 use super::successor;
 use crate::codes::ApiError;
-use crate::http::Api;
 use crate::routing::forward::FORWARDED_HEADER;
 
 /// Returns whether a request asks this cluster to handle it even if another one has taken over.
@@ -23,7 +23,7 @@ pub(crate) fn is_local(headers: &HeaderMap) -> bool {
 /// Forwards the request to the successor cluster, if there is one. While this cluster is taking over, reads wait until
 /// it has all the writes of the source cluster.
 pub(crate) async fn route_to_serving_cluster(
-    State(api): State<Arc<Api>>,
+    State(router): State<Arc<Router>>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -32,24 +32,24 @@ pub(crate) async fn route_to_serving_cluster(
     }
     if *request.method() != Method::GET {
         // A write that is handled locally waits in the log until it is decided which cluster serves.
-        return if has_successor(&api) {
-            pass(&api, request).await
+        return if has_successor(&router) {
+            pass(&router, request).await
         } else {
             next.run(request).await
         };
     }
     let allows_stale = !reads_data(request.uri().path()) || requests_stale_read(request.uri().query());
     loop {
-        if !allows_stale && let Err(refusal) = up_to_date(&api).await {
+        if !allows_stale && let Err(refusal) = up_to_date(&router).await {
             return refusal.into_response();
         }
-        if has_successor(&api) {
-            return pass(&api, request).await;
+        if has_successor(&router) {
+            return pass(&router, request).await;
         }
-        let service = &api.cluster.catalog().cluster.service;
+        let service = &router.cluster.catalog().cluster.service;
         if !successor::is_possible(service) {
             let response = next.run(request).await;
-            if !has_successor(&api) {
+            if !has_successor(&router) {
                 return response;
             }
             // This node lagged so much that it did not know about the successor when the read began.
@@ -58,7 +58,7 @@ pub(crate) async fn route_to_serving_cluster(
         }
         let (fences, again) = (service.fences, clone_read_request(&request));
         let response = next.clone().run(request).await;
-        if !has_successor(&api) && (allows_stale || api.cluster.catalog().cluster.service.is_latest(fences)) {
+        if !has_successor(&router) && (allows_stale || router.cluster.catalog().cluster.service.is_latest(fences)) {
             return response;
         }
         // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
@@ -66,12 +66,12 @@ pub(crate) async fn route_to_serving_cluster(
     }
 }
 
-fn has_successor(api: &Api) -> bool {
-    api.cluster.catalog().cluster.service.successor().is_some()
+fn has_successor(router: &Router) -> bool {
+    router.cluster.catalog().cluster.service.successor().is_some()
 }
 
-async fn pass(api: &Api, request: Request) -> Response {
-    let passed = successor::forward(&api.environment, &api.cluster, request).await;
+async fn pass(router: &Router, request: Request) -> Response {
+    let passed = successor::forward(&router.environment, &router.cluster, request).await;
     passed.unwrap_or_else(IntoResponse::into_response)
 }
 
@@ -104,13 +104,13 @@ fn requests_stale_read(query: Option<&str>) -> bool {
 ///
 /// # Errors
 /// Returns `Unavailable` if it is not decided in time which cluster serves.
-pub(crate) async fn up_to_date(api: &Api) -> Result<(), ApiError> {
-    let is_behind = || api.cluster.catalog().cluster.service.may_lack_writes();
+pub(crate) async fn up_to_date(router: &Router) -> Result<(), ApiError> {
+    let is_behind = || router.cluster.catalog().cluster.service.may_lack_writes();
     if !is_behind() {
         return Ok(());
     }
     tracing::debug!("holding until it is decided which cluster serves");
-    let _ = timeout(&api.environment, api.limits.hold_max, api.cluster.decided()).await;
+    let _ = timeout(&router.environment, router.hold_max, router.cluster.decided()).await;
     if is_behind() {
         Err(ApiError::new(
             Code::Unavailable,

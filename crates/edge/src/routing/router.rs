@@ -29,10 +29,10 @@ const DECIDED_LAG_MAX: u64 = 1_000;
 
 /// Routes each write to the node that can execute it.
 pub(crate) struct Router {
-    environment: Environment,
-    cluster: Arc<dyn Cluster>,
+    pub(super) environment: Environment,
+    pub(super) cluster: Arc<dyn Cluster>,
     held: Arc<Semaphore>,
-    hold_max: Duration,
+    pub(super) hold_max: Duration,
     pub observer: Arc<Observer>,
 }
 

@@ -12,17 +12,16 @@ use client::wire::{
 };
 use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
 
-use super::authenticator;
+use crate::authenticator;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::principal::principal_of;
 use crate::routing::forward::Forward;
+use crate::service::Api;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 problems!(pub(crate) ChangeProblems: WRITE, &[Code::ChangeRefused]);
@@ -54,7 +53,7 @@ pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
 pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
         .await?;

@@ -10,21 +10,24 @@ use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 use machine::{Requester, Right};
 
-use super::authenticator;
-use super::authenticator::{AuthenticatedClient, TransportInfo};
 use super::authorize;
 use super::revocation::while_allowed;
-use super::route_permission::{RequestTarget, RoutePermission};
+use super::route_permission::{RequestTarget, RoutePermission, RouteTable};
+use crate::authenticator::{self, AuthenticatedClient, TransportInfo};
 use crate::codes::ApiError;
-use crate::http::Api;
 use crate::http::headers::with_connection_close;
 use crate::principal::{PRINCIPAL_HEADER, encode_principal};
 use crate::routing::forward::FORWARDED_HEADER;
 use crate::routing::proxy::HOPS_HEADER;
+use crate::service::Api;
 
 /// Authenticates the caller, and rejects the request if the caller lacks permission.
-pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
-    let target = RequestTarget::of(&request);
+pub(crate) async fn sign_in(
+    State((api, table)): State<(Arc<Api>, RouteTable)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let target = RequestTarget::of(table, &request);
     let caller = match authenticate(&api, &target, &mut request).await {
         Ok(Some(caller)) => caller,
         Ok(None) => return next.run(request).await,

@@ -14,16 +14,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use machine::manifest::is_name;
-use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Requester, Right};
+use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Right};
 
 use super::audit::{self, Operation, Rejection};
-use super::authenticator;
-use super::authenticator::AuthenticatedClient;
-use super::route_permission::{RequestTarget, RoutePermission};
+use super::route_permission::{RequestTarget, RoutePermission, RouteTable};
+use crate::authenticator::{self, AuthenticatedClient};
 use crate::codes::ApiError;
 use crate::documents::collections;
-use crate::http::Api;
 use crate::principal::principal_of;
+use crate::service::Api;
 
 /// Rejects a request unless the client has the permission that follows from its path.
 pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &AuthenticatedClient) -> Result<(), ApiError> {
@@ -38,11 +37,15 @@ pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &Authent
 }
 
 /// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
-pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    if !RoutePermission::of(&request).is_checked_locally() {
+pub(crate) async fn authorize_locally(
+    State((api, table)): State<(Arc<Api>, RouteTable)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if !RoutePermission::of(table, &request).is_checked_locally() {
         return next.run(request).await;
     }
-    let (route, principal) = (RequestTarget::of(&request), principal_of(request.headers()));
+    let (route, principal) = (RequestTarget::of(table, &request), principal_of(request.headers()));
     let caller = principal.caller.as_ref();
     let mut catalog = api.cluster.catalog();
     if !missing(&route, &catalog, caller).is_empty() {
@@ -140,40 +143,4 @@ fn required<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&
         _ => {}
     }
     required
-}
-
-impl Api {
-    /// Requires a permission that depends on the request's body, and lists a missing one under `/v1/access/refused`.
-    pub(crate) fn require(
-        &self,
-        catalog: &Catalog,
-        principal: &Requester,
-        permission: &Action<'_>,
-    ) -> Result<(), ApiError> {
-        self.authenticator.record_denial(principal, permission);
-        if catalog.allows(principal.caller.as_ref(), permission) {
-            return Ok(());
-        }
-        Err(authenticator::permission_error(principal, permission))
-    }
-
-    /// Requires the permissions that the payload of a `documents` command needs.
-    pub(crate) async fn require_to_send(
-        &self,
-        principal: &Requester,
-        command: &str,
-        payload: &[u8],
-    ) -> Result<(), ApiError> {
-        let caller = principal.caller.as_ref();
-        let decide = |catalog: Arc<Catalog>| {
-            let permission = catalog.permission_to_send(caller, DOCUMENTS, command, payload);
-            (catalog, permission)
-        };
-        let (mut catalog, mut permission) = decide(self.cluster.catalog());
-        if !catalog.allows(caller, &permission.action()) {
-            // This node may not have applied the grant yet.
-            (catalog, permission) = decide(self.fresh_catalog().await?.1);
-        }
-        self.require(&catalog, principal, &permission.action())
-    }
 }

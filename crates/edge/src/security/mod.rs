@@ -1,10 +1,11 @@
-//! Authentication, authorization, auditing and quotas, and the routes that configure them.
+//! The middleware that authenticates, authorizes and audits HTTP requests, and the routes that configure access. The
+//! checks of credentials and quotas that all protocols share are in [`crate::authenticator`].
 
 pub(crate) mod access;
 pub(crate) mod audit;
 pub(crate) mod authenticate;
-pub(crate) mod authenticator;
 pub(crate) mod authorize;
+pub(crate) mod origin_check;
 pub(crate) mod revocation;
 pub(crate) mod roles;
 pub(crate) mod route_permission;

@@ -11,13 +11,12 @@ use machine::{Access, BUILT_IN, ChangeAccess, Feature, Grant, Holder};
 
 use super::access::{ChangeProblems, change};
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 
@@ -63,7 +62,7 @@ pub(crate) async fn set(
     UrlPath(role): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a role").await?;
     let requested: RoleRequest = parse(&request.body, "{\"grants\"}")?;
     let grants: Result<BTreeSet<Grant>, _> = requested.grants.iter().map(|grant| grant.parse()).collect();

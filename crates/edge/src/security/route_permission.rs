@@ -5,10 +5,11 @@ use axum::http::Method;
 use machine::{AUDIT_STREAM, Action, DOCUMENTS, Right};
 
 use super::audit::Operation;
-use crate::http::body;
-use crate::http::body::Media;
 use crate::http::extract::{parameter_bytes, unescape};
-use crate::http::routes::TABLE;
+use crate::http::media::{self, Media};
+
+/// The method, path and required permission of each route.
+pub(crate) type RouteTable = &'static [(&'static str, &'static str, RoutePermission)];
 
 /// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +43,8 @@ pub(crate) enum RoutePermission {
 }
 
 impl RoutePermission {
-    pub fn of(request: &Request) -> RoutePermission {
-        route_of(request).1
+    pub fn of(table: RouteTable, request: &Request) -> RoutePermission {
+        route_of(table, request).1
     }
 
     /// Returns whether the route requires permissions beyond [`RequestTarget::permission`], which the cluster that handles it checks.
@@ -59,13 +60,13 @@ impl RoutePermission {
 }
 
 /// Returns the path template of the request's route, and what the route requires.
-fn route_of(request: &Request) -> (&'static str, RoutePermission) {
+fn route_of(table: RouteTable, request: &Request) -> (&'static str, RoutePermission) {
     let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     let request_method = match *request.method() {
         Method::HEAD => "get",
         _ => request.method().as_str(),
     };
-    let mut routes = TABLE.iter();
+    let mut routes = table.iter();
     let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(request_method));
     route.map_or(("", RoutePermission::To(Right::See)), |(_, path, requires)| {
         (*path, *requires)
@@ -85,8 +86,8 @@ pub(crate) struct RequestTarget {
 }
 
 impl RequestTarget {
-    pub fn of(request: &Request) -> RequestTarget {
-        let (path, requires) = route_of(request);
+    pub fn of(table: RouteTable, request: &Request) -> RequestTarget {
+        let (path, requires) = route_of(table, request);
         let parts = path.split('/').zip(request.uri().path().split('/'));
         let parameters = parts
             .filter(|(name, _)| name.starts_with('{'))
@@ -96,7 +97,7 @@ impl RequestTarget {
             method: request.method().clone(),
             is_file: requires == RoutePermission::WriteDocuments
                 && matches!(*request.method(), Method::PUT | Method::POST)
-                && body::check_media(request.headers(), Media::Json).is_err(),
+                && media::check_media(request.headers(), Media::Json).is_err(),
             is_permanent: requires == RoutePermission::DropCollection
                 && parameter_bytes(request.uri(), "for_good").is_some_and(|value| value != "false"),
             parameters: parameters.collect(),
@@ -156,9 +157,10 @@ mod tests {
     use hyper_util::service::TowerToHyperService;
 
     use super::*;
+    use crate::api::routes::TABLE;
 
     async fn describe(request: Request) -> String {
-        let target = RequestTarget::of(&request);
+        let target = RequestTarget::of(TABLE, &request);
         match target.permission() {
             Some(permission) => permission.to_string(),
             None if target.requires == RoutePermission::Ownership => "the data directory".to_owned(),

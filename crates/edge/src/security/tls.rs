@@ -11,12 +11,11 @@ use machine::{Body, Digest, PlanSecurity, Security};
 
 use super::access::ChangeProblems;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
 
@@ -71,7 +70,7 @@ fn record(certificate: &Certificate) -> CertificateRecord {
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
 pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
         .await?;

@@ -11,13 +11,12 @@ use machine::{Body, ChangeAccess, Digest, ScramKeys, TimeMs, TokenId};
 
 use super::access::{ChangeProblems, change};
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 
@@ -50,7 +49,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     responses((status = 200, description = "The token.", body = TokenMade), ChangeProblems),
 )]
 pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
         .await?;

@@ -20,15 +20,15 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::debug;
 
-use super::connection_limit::ConnectionSlot;
+use super::connection_limit::{ConnectionSlot, is_operator_path};
 use super::error::{ConnectionError, encode_connection_error};
 use super::listener::Server;
 use super::sniff::{self, Protocol};
 use super::timer::EnvironmentTimer;
 use super::unread_body::UnreadBody;
+use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
-use crate::security::authenticator::TransportInfo;
 use crate::telemetry::Counted;
 use crate::{http, limits};
 
@@ -373,7 +373,7 @@ impl HttpService {
         }
         let (server, slot, routes) = (self.server.clone(), self.slot.clone(), self.routes.clone());
         Box::pin(async move {
-            let is_operator = http::is_operator_path(request.uri().path()) && slot.try_acquire_reserved();
+            let is_operator = is_operator_path(request.uri().path()) && slot.try_acquire_reserved();
             if !is_operator && let Err(refusal) = server.admit(&slot).await {
                 return Ok(with_connection_close(refusal.into_response()));
             }

@@ -175,6 +175,22 @@ impl Drop for ConnectionSlot {
     }
 }
 
+/// Returns whether `path` is a short-running route that supervisors and operators use to monitor the cluster and
+/// control its changes.
+pub(crate) fn is_operator_path(path: &str) -> bool {
+    let parts: Vec<&str> = path.split('/').skip(1).collect();
+    match parts.as_slice() {
+        ["healthz" | "readyz" | "metrics"]
+        | [
+            "v1",
+            "status" | "health" | "members" | "level" | "apps" | "changes" | "consumers" | "streams" | "traces",
+        ]
+        | ["v1", "apps" | "changes", _] => true,
+        ["v1", "changes", _, step] => *step != "watch",
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -242,5 +258,29 @@ mod tests {
         assert!(!one_more.try_acquire_reserved());
         drop(operators);
         assert!(one_more.try_acquire_reserved());
+    }
+
+    #[test]
+    fn operator_paths_exclude_long_running_routes() {
+        for path in [
+            "/healthz",
+            "/readyz",
+            "/metrics",
+            "/v1/status",
+            "/v1/health",
+            "/v1/changes/5",
+            "/v1/changes/5/abort",
+        ] {
+            assert!(is_operator_path(path), "{path}");
+        }
+        for path in [
+            "/",
+            "/v1/watch",
+            "/v1/changes/5/watch",
+            "/v1/streams/ledger.transfers",
+            "/v1/apps/ledger/commands/open",
+        ] {
+            assert!(!is_operator_path(path), "{path}");
+        }
     }
 }

@@ -12,8 +12,8 @@ use tracing::{Instrument, debug_span};
 use super::connection::{self, ConnectionContext, KafkaBackend};
 use super::connection_limit::{ConnectionSlots, SlotLimits};
 use super::stop::Stop;
+use crate::authenticator::{AuthOptions, TransportSecurity};
 use crate::limits::{self, Limits};
-use crate::security::authenticator::{AuthOptions, TransportSecurity};
 use crate::telemetry::EdgeMetrics;
 
 /// The state of a client-facing server that does not depend on a cluster.

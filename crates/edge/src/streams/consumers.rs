@@ -13,11 +13,12 @@ use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, RemoveConsume
 
 use super::service;
 use crate::codes::ApiError;
+use crate::http::consistency;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, consistency};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);

@@ -8,9 +8,9 @@ use environment::timeout;
 use futures::FutureExt;
 use machine::{Event, EventPage, Offset};
 
-use crate::http::Api;
 use crate::http::feed::{Feed, FeedFormat};
 use crate::limits::{CATALOG_TIME_MAX, EVENT_BATCHES_BYTES, EVENT_PAGE_BYTES, FOLLOW_PAUSE};
+use crate::service::Api;
 
 /// The part of a stream that remains to be sent.
 pub(crate) struct Span {

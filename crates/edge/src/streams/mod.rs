@@ -17,13 +17,12 @@ use client::wire::{
 use machine::{Body, Offset, TrimStreams};
 
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::feed;
-use crate::http::feed::{FeedFormat, last_event_id};
+use crate::http::feed::{self, FeedFormat, last_event_id};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
+use crate::service::Api;
 use events::Span;
 
 impl Parameters for EventsParameters {

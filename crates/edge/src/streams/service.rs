@@ -5,7 +5,7 @@ use machine::{Consistency, Consumer, EventPage, Offset, ReadError};
 
 use super::events::ends_before;
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::service::Api;
 
 /// Returns the event version that the reader requested, or that its consumer is pinned to.
 pub(super) async fn event_version(

@@ -9,9 +9,9 @@ use machine::Catalog;
 
 use super::service;
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::http::error_sets::{READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::openapi::problems::{READ, problems};
+use crate::service::Api;
 
 problems!(RowsProblems: READ, &[
     Code::UnknownTable,

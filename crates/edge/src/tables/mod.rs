@@ -23,11 +23,11 @@ use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
 
 use self::service::{after_prefix, plain};
 use crate::codes::{self, ApiError};
-use crate::http::cursor;
 use crate::http::cursor::Range;
+use crate::http::error_sets::{ANY, READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
-use crate::http::openapi::problems::{ANY, READ, problems};
-use crate::http::{Api, consistency};
+use crate::http::{consistency, cursor};
+use crate::service::Api;
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 problems!(RowProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);

@@ -8,8 +8,8 @@ use machine::limits::{CONVERSION_RATE_DEFAULT, SCAN_ROWS_MAX};
 use machine::{Catalog, PlanApplication, Read, ReadValue};
 
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::limits::MOVE_COUNT_TIME_MAX;
+use crate::service::Api;
 
 /// Returns the progress of an application's moves.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {

@@ -7,9 +7,10 @@ use machine::{Consistency, Read, ReadValue, covers, name_of, row_key};
 use serde::de::IgnoredAny;
 
 use crate::codes::{self, ApiError};
+use crate::http::consistency;
 use crate::http::cursor::{self, Range};
-use crate::http::{Api, consistency};
 use crate::limits::SCAN_ROWS_DEFAULT;
+use crate::service::Api;
 
 /// Reads one row. Fails with `row_not_found` if it does not exist.
 pub(crate) async fn row(

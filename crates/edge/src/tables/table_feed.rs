@@ -16,13 +16,12 @@ use machine::{
 
 use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed::{Feed, FeedFormat};
-use crate::http::openapi::problems::{READ, WRITE, problems};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
-use crate::streams::events;
-use crate::streams::events::{Span, Woken};
+use crate::service::Api;
+use crate::streams::events::{self, Span, Woken};
 use crate::tables;
 
 problems!(FollowProblems: READ, &[

@@ -15,13 +15,13 @@ use machine::{
 };
 
 use crate::codes::{self, ApiError};
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{READ, WRITE, problems};
-use crate::http::{Api, consistency, cursor};
+use crate::http::media::Media;
+use crate::http::{consistency, cursor, media};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, SCAN_ROWS_DEFAULT};
+use crate::service::Api;
 
 problems!(Problems: READ, &[Code::UnknownTable]);
 problems!(ResolveProblems: WRITE, &[Code::UnknownApplication, Code::NotFound, Code::ChangeRefused]);
@@ -107,7 +107,7 @@ pub(crate) async fn cancel(
 }
 
 async fn resolve(api: &Api, application: String, action: TimerAction, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of timer keys")
         .await?;

@@ -10,9 +10,9 @@ use client::wire::{TRACE_HEADER, Trace};
 use environment::Environment;
 use tracing::{Instrument, debug, debug_span};
 
-use super::{CompletedCommand, EdgeMetrics, Parent, RequestTimings};
+use super::{CompletedCommand, EdgeMetrics, Observer, Parent, RequestTimings};
 use crate::http::date::http_date;
-use crate::http::{Api, index_of};
+use crate::http::index_of;
 
 /// The media type of the Prometheus text format.
 pub(crate) const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -26,8 +26,7 @@ pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
 const COMMANDS: &str = "/commands";
 
 /// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
-pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
-    let observer = &api.router.observer;
+pub(crate) async fn observe(State(observer): State<Arc<Observer>>, mut request: Request, next: Next) -> Response {
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let route = route_label(matched.as_ref());
     let is_command = request.method() == Method::POST && route.contains(COMMANDS);
@@ -41,9 +40,9 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     ));
     request.extensions_mut().insert(timings.clone());
 
-    let mut response = measure(&api.environment, &observer.metrics, route, request, next).await;
+    let mut response = measure(&observer.environment, &observer.metrics, route, request, next).await;
 
-    let epoch = api.cluster.catalog().epoch();
+    let epoch = observer.cluster.catalog().epoch();
     if epoch > 1 {
         response.headers_mut().insert(EPOCH, HeaderValue::from(epoch));
     }

@@ -22,14 +22,11 @@ use machine::{Action, Feature, Right};
 
 use super::service::check_name;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::openapi::problems::{WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits;
-use crate::service::idempotency_key;
-
+use crate::service::{Api, idempotency_key};
 use results::ResultStream;
 use submission::Submission;
 
@@ -70,7 +67,7 @@ pub(crate) async fn submit(
 ) -> Result<Response, ApiError> {
     check_name(Code::UnknownApplication, "an application", &application)?;
     let first_key = idempotency_key(request.headers())?;
-    body::check_media(request.headers(), Media::Lines)?;
+    media::check_media(request.headers(), Media::Lines)?;
     let request = api.buffer_request(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let catalog = api.cluster.catalog();
     let caller = request.caller(&catalog);

@@ -14,11 +14,10 @@ use machine::{NodeId, Outcome, Pending, Reply, Request, SubmitError};
 
 use super::parse::Batch;
 use crate::codes::{self, ApiError};
-use crate::http::Api;
-use crate::routing::forward;
 use crate::routing::forward::{BatchForwarded, Destination, Forward};
 use crate::routing::router::{Router, replaced, too_slow};
-use crate::routing::successor;
+use crate::routing::{forward, successor};
+use crate::service::Api;
 
 /// A batch in progress.
 pub(super) struct Submission {

@@ -21,7 +21,7 @@ use crate::tables::spec::{show_indexes, show_table};
 pub enum ContractError {
     /// An expected difference names an unknown aspect.
     #[error("{0}")]
-    Aspect(String),
+    Aspect(machine::ParseExpectedError),
     #[error("the move from table {from} to table {to}: {reason}")]
     Move {
         from: String,

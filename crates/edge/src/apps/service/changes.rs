@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::apps::{convert, manifest_depth, programs, rehearsal};
 use crate::codes::ApiError;
+use crate::http::check_numbers;
 use crate::http::json::parse;
-use crate::http::{Api, check_numbers};
-use crate::service::{Call, Encoded, Operation, Written, propose, propose_plan};
+use crate::service::{Api, Call, Encoded, Operation, Written, propose, propose_plan};
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \

@@ -7,9 +7,8 @@ use machine::manifest::is_name;
 use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply};
 
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::routing::router::{PendingWrite, Routed};
-use crate::service::{Call, Encoded, Operation, Written};
+use crate::service::{Api, Call, Encoded, Operation, Written};
 
 /// A command for an application.
 pub(crate) struct Command {

@@ -9,10 +9,10 @@ use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Decision, Digest, Index, ModuleChunk, SubmitError};
 
 use crate::codes::{self, ApiError};
-use crate::http::{Api, index_of};
+use crate::http::index_of;
 use crate::limits::MODULE_TIME_FACTOR;
 use crate::routing::router::{PendingWrite, Routed};
-use crate::service::{Call, Encoded, Operation, Written};
+use crate::service::{Api, Call, Encoded, Operation, Written};
 
 /// A module, with the digest that the sender expects it to have.
 pub(crate) struct Module {

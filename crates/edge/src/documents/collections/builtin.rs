@@ -1,42 +1,21 @@
 //! The built-in `documents` application: which module a cluster runs, and the manifests that are derived from it.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
 use client::wire::{Code, CodeSource, ExtendedPlanRequest, Manifest, PlanRequest, TableSpec};
 use machine::limits::CONTRACT_BYTES_MAX;
-use machine::{Catalog, Digest, Feature, TIMERS};
+use machine::{Catalog, Feature, TIMERS};
 use serde_json::{Map, Value};
 
 use super::manifest::has;
 use super::{APPLICATION, expiry};
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::service::Api;
+use crate::service::embedded::{Documents, Release};
 use crate::tables::spec;
 
 /// The key prefix of the configuration entries that tell the module which collections have an index.
 const INDEXED: &str = "/indexed/";
 
-/// One release of the `documents` application.
-#[derive(Debug, Clone)]
-pub(super) struct Release {
-    manifest: Manifest,
-    internal_commands: BTreeSet<String>,
-    pub module: Bytes,
-    pub digest: Digest,
-}
-
 impl Release {
-    fn new(manifest: Manifest, module: Bytes) -> Release {
-        let digest = Digest::of(&module);
-        Release {
-            manifest,
-            internal_commands: BTreeSet::new(),
-            module,
-            digest,
-        }
-    }
-
     /// Returns whether the cluster runs this module.
     pub fn is_active(&self, catalog: &Catalog) -> bool {
         let code = catalog.active_version(APPLICATION).map(|version| &version.code);
@@ -60,31 +39,7 @@ impl Release {
     }
 }
 
-/// The application that implements collections, as a binary embeds it.
-#[derive(Debug, Clone)]
-pub struct Documents {
-    pub(super) level_2: Release,
-    pub(super) current: Release,
-}
-
 impl Documents {
-    /// Creates the application from two pairs of manifest and module: `level_2` for clusters below level 3, and
-    /// `current` for clusters at level 3 or higher.
-    #[must_use]
-    pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
-        Documents {
-            level_2: Release::new(level_2.0, level_2.1),
-            current: Release::new(current.0, current.1),
-        }
-    }
-
-    /// Marks commands of the current module as internal, so that only its timers can run them.
-    #[must_use]
-    pub fn with_internal_commands(mut self, commands: BTreeSet<String>) -> Documents {
-        self.current.internal_commands = commands;
-        self
-    }
-
     /// Returns the release for the cluster's level.
     pub(super) fn release(&self, catalog: &Catalog) -> &Release {
         if catalog.has(Feature::DocumentsUpgrade) {

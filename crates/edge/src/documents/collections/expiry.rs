@@ -17,9 +17,8 @@ use super::manifest::{exists, has, put_collection};
 use super::service::{Changed, change, may_read, read_query, require_module};
 use super::{APPLICATION, is_internal_table};
 use crate::codes::ApiError;
-use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 const EXPIRE_AFTER: &str = "expire_after_ms";
 /// The maximum number of former rules that are retained per collection.

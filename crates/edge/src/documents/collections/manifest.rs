@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{APPLICATION, is_internal_table, permanent_drop};
 use crate::codes::ApiError;
-use crate::http::Api;
+use crate::service::Api;
 
 /// The JSON pointer to the user's document within a row.
 const DOCUMENT_POINTER: &str = "/document";

@@ -22,7 +22,6 @@ use client::wire::{Code, Collection, CollectionList, CollectionRules};
 use machine::Catalog;
 use serde::{Deserialize, Serialize};
 
-pub use self::builtin::Documents;
 pub(crate) use self::builtin::next_version;
 use self::expiry::ExpiryImpact;
 use self::manifest::{check_name, collections_of, rules_of, unknown};
@@ -30,14 +29,12 @@ use self::service::Changed;
 use super::preconditions;
 use crate::blobs::CHUNKS_TABLE;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// The application that owns the collections.
 pub(crate) const APPLICATION: &str = "documents";
@@ -124,7 +121,7 @@ pub(crate) async fn set(
 /// Reads the body of a `PUT`. Returns `None` if it is empty.
 async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRules>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a collection's rules")
         .await?;

@@ -21,9 +21,8 @@ use super::service::{Changed, change, plan, require_module};
 use super::{APPLICATION, HISTORY, expiry, upgrade};
 use crate::apps::service::{Command, read_plan, submit};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 use crate::tables::service::after_prefix;
 
 /// The JSON member in a collection's rules that marks the collection as dropped.

@@ -9,8 +9,7 @@ use super::manifest::{SHAPE, exists};
 use super::service::{may_read, read_query};
 use super::{APPLICATION, HISTORY};
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 use crate::wording;
 
 /// The reply to the query `misfits`.

@@ -12,9 +12,8 @@ use crate::apps;
 use crate::apps::service::{Module, StepChange};
 use crate::codes::{self, ApiError};
 use crate::documents::input;
-use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// The result of a change of a collection.
 pub(super) struct Changed {

@@ -7,8 +7,7 @@ use super::expiry;
 use super::manifest::{collections_of, put_collection};
 use super::service::change;
 use crate::codes::ApiError;
-use crate::http::Api;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// A collection of the source cluster whose documents are copied unchanged.
 pub(crate) struct Followed {

@@ -14,10 +14,11 @@ use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Catalog, Decision, Feature, ModuleChunk};
 
-use super::{APPLICATION, Documents, permanent_drop};
+use super::{APPLICATION, permanent_drop};
 use crate::apps::service::{plan_entry, read_plan};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
+use crate::service::Api;
+use crate::service::embedded::Documents;
 
 /// Interval at which a node checks whether the upgrade is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

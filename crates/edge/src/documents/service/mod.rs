@@ -12,8 +12,8 @@ use serde_json::value::RawValue;
 pub(super) use self::write::write;
 use super::collections::{APPLICATION, manifest, permanent_drop};
 use crate::codes::{self, ApiError};
-use crate::http::Api;
 use crate::http::cursor::Range;
+use crate::service::Api;
 use crate::tables;
 
 /// A document with its metadata.

@@ -16,8 +16,7 @@ use crate::blobs::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::documents::collections::{self, APPLICATION, manifest, schema};
 use crate::documents::input;
-use crate::http::Api;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// Applies the writes atomically, and creates the collection if necessary. A `file` is the content of the only write.
 pub(crate) async fn write(

@@ -7,8 +7,8 @@ use machine::{
     SubmitError, TIMERS, refused,
 };
 
-use crate::http::Api;
 use crate::migration::remote::other_cluster;
+use crate::service::Api;
 
 /// Proposes a handover step with `propose`, unless the destination would lose timers.
 ///

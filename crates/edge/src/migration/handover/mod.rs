@@ -22,15 +22,15 @@ use machine::{
 
 use super::remote::other_cluster;
 use crate::codes::{self, ApiError};
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::error_sets::{ANY, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::json::parse;
-use crate::http::openapi::problems::{ANY, READ, WRITE, problems};
-use crate::http::{Api, check_numbers, cursor, index_of, write_response};
+use crate::http::media::Media;
+use crate::http::{check_numbers, cursor, index_of, media, write_response};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed};
+use crate::service::Api;
 
 problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
@@ -101,7 +101,7 @@ fn successors(catalog: &Catalog) -> String {
     responses((status = 200, description = "The index of the log entry that applied the step.", body = HandoverDecided), StepProblems),
 )]
 pub(crate) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
+    media::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let form = "{\"cluster\", \"to\", \"change\", \"step\", \"fence\", \"addresses\", \"hold_ms\"}";
     let requested: HandoverRequest = parse(&request.body, form)?;

@@ -10,8 +10,8 @@ use machine::{
     Catalog, ChangeId, ClusterId, Decision, HandOver, HandoverStep, Index, Role, Serving, Subject, SubmitError, refused,
 };
 
-use crate::http::Api;
 use crate::migration::remote::other_cluster;
+use crate::service::Api;
 
 /// The result of checking a request against the receiver's own state.
 #[derive(Debug, PartialEq, Eq)]

@@ -10,8 +10,7 @@ use serde_json::value::RawValue;
 use crate::codes::ApiError;
 use crate::documents::collections;
 use crate::documents::service::Stored;
-use crate::http::Api;
-use crate::service::{Call, Written, propose};
+use crate::service::{Api, Call, Written, propose};
 
 /// Writes the next rows of a table for the migration `id`.
 pub(crate) async fn send_rows(

@@ -8,10 +8,10 @@ use machine::{Body, Catalog, Change, ChangeId, ClusterId, Migration, MigrationTa
 use crate::apps::programs;
 use crate::codes::ApiError;
 use crate::documents::collections;
-use crate::http::{Api, check_numbers};
+use crate::http::check_numbers;
 use crate::migration::remote::{announce, cluster_of, other_cluster, remote_error};
 use crate::routing::forward::Forward;
-use crate::service::{Call, Encoded, Operation, RequestContext, Written, propose_plan};
+use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written, propose_plan};
 
 /// The default rate limit, in rows per second. It is high enough to be effectively unlimited.
 const RATE_DEFAULT: u64 = 1_000_000;

@@ -11,8 +11,8 @@ pub(super) use self::import::send_rows;
 pub(super) use self::migrations::plan_migration;
 use super::remote::{announce, cluster_of, other_cluster};
 use crate::codes::ApiError;
-use crate::http::{Api, check_numbers};
-use crate::service::{Call, RequestContext, Written, propose_plan};
+use crate::http::check_numbers;
+use crate::service::{Api, Call, RequestContext, Written, propose_plan};
 
 /// The default time for which the source cluster may hold requests, in milliseconds.
 pub(crate) const HOLD_MS: u64 = 5000;

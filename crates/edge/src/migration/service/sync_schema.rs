@@ -11,10 +11,9 @@ use super::plan_migration;
 use crate::codes::ApiError;
 use crate::documents::collections;
 use crate::documents::collections::takeover::{self, Followed};
-use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
 use crate::migration::remote::remote_error;
-use crate::service::RequestContext;
+use crate::service::{Api, RequestContext};
 
 /// Copies the source's new tables and the rules of its collections. Tables are added only to applications that are migrated as a
 /// whole. The source keeps serving meanwhile, so the takeover compares both again after the fence.

@@ -15,11 +15,10 @@ use machine::{Body, Catalog, Decision, Feature, Requester, SubmitError};
 pub(crate) use self::entries::Operation;
 use super::route_permission::RequestTarget;
 use crate::codes::{self, ApiError};
-use crate::http::Api;
-use crate::http::body;
-use crate::http::body::Media;
+use crate::http::media::{self, Media};
 use crate::limits::{CATCH_UP_TIME_MAX, DOCUMENT_BODY_BYTES_MAX};
 use crate::routing::router;
+use crate::service::Api;
 
 /// A request that was rejected for a missing permission.
 pub(crate) struct Rejection<'a> {
@@ -89,7 +88,7 @@ impl Rejection<'_> {
 
 /// Reads the body of a rejected request if the audit stream shows a part of it. Otherwise, and after any error, returns nothing.
 pub(crate) async fn read_body(api: &Api, operation: Operation, request: Request) -> Bytes {
-    if !operation.is_described_by_body() || body::check_media(request.headers(), Media::Json).is_err() {
+    if !operation.is_described_by_body() || media::check_media(request.headers(), Media::Json).is_err() {
         return Bytes::new();
     }
     let buffered = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body").await;

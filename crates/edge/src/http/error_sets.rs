@@ -62,7 +62,7 @@ macro_rules! problems {
 
         impl utoipa::IntoResponses for $name {
             fn responses() -> std::collections::BTreeMap<String, utoipa::openapi::RefOr<utoipa::openapi::Response>> {
-                $crate::http::openapi::problems::describe(&[$($set),+])
+                $crate::http::error_sets::describe(&[$($set),+])
             }
         }
     };

@@ -5,8 +5,8 @@ use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use client::wire::Code;
 
-use super::problems::{ANY, problems};
 use crate::codes::ApiError;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
 
 problems!(Problems: ANY);

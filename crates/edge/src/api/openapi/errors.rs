@@ -3,8 +3,8 @@
 use axum::Json;
 use client::wire::{Code, ErrorInfo, ErrorList};
 
-use super::problems::{ANY, problems};
 use crate::codes::ApiError;
+use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
 
 problems!(ListProblems: ANY);

@@ -3,7 +3,6 @@
 pub(crate) mod docs;
 pub(crate) mod errors;
 pub(crate) mod fixups;
-pub(crate) mod problems;
 
 use std::sync::LazyLock;
 
@@ -16,8 +15,8 @@ use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{InfoBuilder, LicenseBuilder};
 
 use super::routes::{Described, TABLE};
+use crate::http::error_sets::{ANY, problems};
 use crate::security::route_permission::RoutePermission;
-use problems::{ANY, problems};
 
 problems!(Problems: ANY);
 

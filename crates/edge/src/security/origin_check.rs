@@ -11,9 +11,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
-use super::Api;
+use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
-use crate::security::authenticator::TransportInfo;
+use crate::service::Api;
 
 /// Headers in which browsers report a request's origin. A page cannot change or omit them (Fetch Metadata, section 2).
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");

@@ -9,22 +9,22 @@ use client::wire::{Consistency, Problem};
 use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send};
 use utoipa::OpenApi;
 
-use super::openapi::{docs, errors};
-use super::problem::{no_such_method, no_such_path};
-use super::{Api, openapi, origin_check};
+use super::openapi::{self, docs, errors};
 use crate::apps::{batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, usage};
 use crate::cluster::{copies, entries, health, level, metrics, settings, snapshots, status, watch};
-use crate::documents::collections;
-use crate::documents::collections::APPLICATION as DOCUMENTS;
+use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
+use crate::http::headers;
+use crate::http::problem::{no_such_method, no_such_path};
 use crate::kafka::topic_routes;
 use crate::migration::{handover, migrations, takeovers};
 use crate::routing::cutover_redirect;
 use crate::security::audit::Operation;
-use crate::security::route_permission::RoutePermission;
 use crate::security::route_permission::RoutePermission::{
     Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within, WriteDocuments,
 };
-use crate::security::{access, authenticate, authorize, roles, tls, tokens};
+use crate::security::route_permission::RouteTable;
+use crate::security::{access, authenticate, authorize, origin_check, roles, tls, tokens};
+use crate::service::Api;
 use crate::streams::consumers;
 use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
@@ -41,8 +41,7 @@ macro_rules! routes {
             axum::Router::new()$(.route($path, $method($module::$handler)))*
         }
 
-        /// The method, path and required permission of each route.
-        pub(crate) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $permission)),*];
+        pub(crate) const TABLE: RouteTable = &[$((stringify!($method), $path, $permission)),*];
     };
 }
 
@@ -167,35 +166,19 @@ routes! {
     get "/v1/watch" => watch::watch, To(See);
 }
 
-/// Returns whether `path` is a short-running route that supervisors and operators use to monitor the cluster and
-/// control its changes.
-pub(crate) fn is_operator_path(path: &str) -> bool {
-    let parts: Vec<&str> = path.split('/').skip(1).collect();
-    match parts.as_slice() {
-        ["healthz" | "readyz" | "metrics"]
-        | [
-            "v1",
-            "status" | "health" | "members" | "level" | "apps" | "changes" | "consumers" | "streams" | "traces",
-        ]
-        | ["v1", "apps" | "changes", _] => true,
-        ["v1", "changes", _, step] => *step != "watch",
-        _ => false,
-    }
-}
-
 /// Builds the router, with its middleware and the fallbacks for unknown paths and methods.
 pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
     stateless()
-        .route_layer(from_fn(super::headers::check))
-        .route_layer(from_fn_with_state(api.clone(), authorize::authorize_locally))
+        .route_layer(from_fn(headers::check))
+        .route_layer(from_fn_with_state((api.clone(), TABLE), authorize::authorize_locally))
         .layer(from_fn_with_state(
-            api.clone(),
+            api.router.clone(),
             cutover_redirect::route_to_serving_cluster,
         ))
-        .layer(from_fn(super::headers::check_transfer_coding))
-        .layer(from_fn_with_state(api.clone(), authenticate::sign_in))
+        .layer(from_fn(headers::check_transfer_coding))
+        .layer(from_fn_with_state((api.clone(), TABLE), authenticate::sign_in))
         .layer(from_fn_with_state(api.clone(), origin_check::guard))
-        .layer(from_fn_with_state(api.clone(), routes::observe))
+        .layer(from_fn_with_state(api.router.observer.clone(), routes::observe))
         .with_state(api)
 }
 
@@ -232,30 +215,6 @@ mod tests {
             .collect();
         assert_eq!(routed.len(), TABLE.len(), "a route is listed twice");
         assert_eq!(described(), routed);
-    }
-
-    #[test]
-    fn operator_paths_exclude_long_running_routes() {
-        for path in [
-            "/healthz",
-            "/readyz",
-            "/metrics",
-            "/v1/status",
-            "/v1/health",
-            "/v1/changes/5",
-            "/v1/changes/5/abort",
-        ] {
-            assert!(is_operator_path(path), "{path}");
-        }
-        for path in [
-            "/",
-            "/v1/watch",
-            "/v1/changes/5/watch",
-            "/v1/streams/ledger.transfers",
-            "/v1/apps/ledger/commands/open",
-        ] {
-            assert!(!is_operator_path(path), "{path}");
-        }
     }
 
     /// Compares the table with the paths in the router's `Debug` output, which would include a route that was added

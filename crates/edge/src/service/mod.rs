@@ -10,6 +10,10 @@
 //! The permission of a route is checked before its handler runs. A service checks only permissions that depend on its
 //! input, and apply checks every entry again.
 
+mod api;
+pub(crate) mod body;
+pub(crate) mod embedded;
+
 use std::convert::Infallible;
 
 use axum::Json;
@@ -25,8 +29,9 @@ use machine::{Body, Decision, IdempotencyKey, Index, Requester, Sequence, Sessio
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::api::{Api, Now};
 use crate::codes::{self, ApiError};
-use crate::http::{Api, NUMBER_MAX, write_response};
+use crate::http::{NUMBER_MAX, write_response};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
 use crate::routing::router::Routed;

@@ -1,0 +1,313 @@
+//! The state that all handlers and services share, and their access to the cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use client::wire::{self, Code};
+use environment::channel::Semaphore;
+use environment::{Environment, timeout};
+use machine::{
+    Action, Body, Catalog, Cluster, DOCUMENTS, Decision, Index, MeterNumber, Pending, ReadError, ReadResponse,
+    RegisterNode, Requester, TimeMs,
+};
+use serde::Serialize;
+
+use super::body;
+use crate::authenticator::{self, Authenticator};
+use crate::codes::{self, ApiError};
+use crate::http::{index_of, write_response};
+use crate::limits::{self, Limits};
+use crate::routing::access_cutover;
+use crate::routing::forward::Forward;
+use crate::routing::router::{PendingWrite, Routed, Router};
+use crate::server::stop::Stop;
+use crate::server::workers::Workers;
+use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
+
+/// The state shared by all HTTP handlers.
+pub(crate) struct Api {
+    pub(crate) environment: Environment,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) limits: Limits,
+    pub(crate) module_check: Option<ModuleCheck>,
+    pub(crate) program_check: Option<ProgramCheck>,
+    pub(crate) linked: Vec<wire::LinkedVersion>,
+    pub(crate) documents: Option<Documents>,
+    pub(crate) uploads: Semaphore,
+    pub(crate) blobs: Semaphore,
+    /// Signals that the node is about to stop, although it still serves requests.
+    pub(crate) draining: Stop,
+    pub(crate) stopping: Stop,
+    pub(crate) binary: String,
+    pub(crate) meter: MeterNumber,
+    pub(crate) allowed_hosts: Vec<String>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) workers: Arc<Workers>,
+}
+
+impl Api {
+    /// Buffers a write request, so that it can be handled locally or forwarded.
+    pub(crate) async fn buffer_request(
+        &self,
+        request: Request,
+        bytes_max: usize,
+        what: &str,
+    ) -> Result<Forward, ApiError> {
+        let as_is = false;
+        self.buffer_request_with(request, body::BodyOptions { bytes_max, what, as_is })
+            .await
+    }
+
+    pub(crate) async fn buffer_request_with(
+        &self,
+        request: Request,
+        expected: body::BodyOptions<'_>,
+    ) -> Result<Forward, ApiError> {
+        let (parts, body) = request.into_parts();
+        let body = body::read(self, &parts.headers, body, expected).await?;
+        Ok(Forward::new(&parts, body))
+    }
+
+    /// Proposes a control entry, either locally or through the leader.
+    pub(crate) async fn propose(
+        &self,
+        request: Forward,
+        body: Body,
+        repeatable: bool,
+    ) -> Result<Routed<Decision>, ApiError> {
+        self.authenticator
+            .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
+        let work = PendingWrite {
+            bytes: request.body.len(),
+            repeatable,
+            time_max: self.limits.request_time_max,
+            request,
+        };
+        // Read the catalog on every attempt, because a newly started node may not know the cluster's level yet.
+        let propose = || async {
+            let body = work.request.attribute(body.clone(), &self.cluster.catalog());
+            let proposal = self.router.propose(&work, &body);
+            if access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
+                access_cutover::guard(&self.environment, &*self.cluster, proposal).await
+            } else {
+                proposal.await
+            }
+        };
+        let routed = self.router.route(&work, propose).await?;
+        match routed {
+            Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
+            Routed::Local(decision) => Ok(Routed::Local(decision)),
+            Routed::Remote(response) => {
+                self.wait_for_forwarded(index_of(response.headers())).await;
+                Ok(Routed::Remote(response))
+            }
+        }
+    }
+
+    /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and builds the
+    /// response from its index with `respond`.
+    pub(crate) async fn propose_and_respond<T: Serialize>(
+        &self,
+        request: Forward,
+        body: Body,
+        repeatable: bool,
+        respond: impl FnOnce(Index) -> T,
+    ) -> Result<Response, ApiError> {
+        let written = crate::service::propose(self, request, body, repeatable, respond).await;
+        written.map(IntoResponse::into_response)
+    }
+
+    /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
+    /// plan would conflict with the first.
+    pub(crate) async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
+        let written = crate::service::propose_plan(self, request, body).await;
+        written.map(IntoResponse::into_response)
+    }
+
+    /// Proposes node registrations until `next` returns none, and then responds like [`Api::propose_and_respond`]. `next` is
+    /// reevaluated after each entry, because other nodes may register concurrently.
+    pub(crate) async fn propose_registrations<T: Serialize>(
+        &self,
+        request: Forward,
+        next: impl Fn(&Catalog) -> Vec<RegisterNode>,
+        respond: impl FnOnce(Index) -> T,
+    ) -> Result<Response, ApiError> {
+        let mut proposed = BTreeSet::new();
+        loop {
+            // A registration does not report its index, so use the catalog's index, which is at least as high.
+            let (index, catalog) = self.fresh_catalog().await?;
+            let Some(node) = next(&catalog).pop() else {
+                return Ok(write_response(index, respond(index)));
+            };
+            if !proposed.insert(node.nonce) {
+                let detail = format!(
+                    "this node has not applied the registration of {} yet: retry on another node",
+                    node.name
+                );
+                return Err(ApiError::new(Code::Unavailable, detail));
+            }
+            let registered = self.propose(request.clone(), Body::RegisterNode(node), true);
+            if let Routed::Remote(response) = registered.await? {
+                return Ok(response);
+            }
+        }
+    }
+
+    /// Requires a permission that depends on the request's body, and lists a missing one under `/v1/access/refused`.
+    pub(crate) fn require(
+        &self,
+        catalog: &Catalog,
+        principal: &Requester,
+        permission: &Action<'_>,
+    ) -> Result<(), ApiError> {
+        self.authenticator.record_denial(principal, permission);
+        if catalog.allows(principal.caller.as_ref(), permission) {
+            return Ok(());
+        }
+        Err(authenticator::permission_error(principal, permission))
+    }
+
+    /// Requires the permissions that the payload of a `documents` command needs.
+    pub(crate) async fn require_to_send(
+        &self,
+        principal: &Requester,
+        command: &str,
+        payload: &[u8],
+    ) -> Result<(), ApiError> {
+        let caller = principal.caller.as_ref();
+        let decide = |catalog: Arc<Catalog>| {
+            let permission = catalog.permission_to_send(caller, DOCUMENTS, command, payload);
+            (catalog, permission)
+        };
+        let (mut catalog, mut permission) = decide(self.cluster.catalog());
+        if !catalog.allows(caller, &permission.action()) {
+            // This node may not have applied the grant yet.
+            (catalog, permission) = decide(self.fresh_catalog().await?.1);
+        }
+        self.require(&catalog, principal, &permission.action())
+    }
+
+    /// Waits briefly until this node has applied the entry that the leader's response refers to.
+    pub(crate) async fn wait_for_forwarded(&self, decided: Option<Index>) {
+        if let Some(index) = decided {
+            self.wait_for_applied(index).await;
+        }
+    }
+
+    /// Estimates the current log time without reading the log. The estimate is used to display durations.
+    pub(crate) fn now(&self) -> Now {
+        let ahead_ms = self.cluster.status().log_ahead_ms / 1000 * 1000;
+        Now {
+            log: TimeMs(self.environment.clock.wall_ms().saturating_add(ahead_ms)),
+            ahead_ms,
+        }
+    }
+
+    /// Waits briefly until this node has applied `index`, so that the client's next request sees the write. The wait is
+    /// bounded, so a lagging or parked node does not delay the response indefinitely.
+    pub(crate) async fn wait_for_applied(&self, index: Index) {
+        let _ = timeout(
+            &self.environment,
+            limits::CATCH_UP_TIME_MAX,
+            self.cluster.applied(index),
+        )
+        .await;
+    }
+
+    /// Performs a read, retrying until the deadline while no leader can confirm it.
+    pub(crate) async fn read(
+        &self,
+        read: machine::Read,
+        consistency: machine::Consistency,
+    ) -> Result<ReadResponse, ApiError> {
+        self.retry_until_confirmed(|| self.cluster.read(read.clone(), consistency))
+            .await
+    }
+
+    /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.
+    pub(crate) async fn read_barrier(&self, consistency: machine::Consistency) -> Result<Index, ApiError> {
+        match consistency {
+            machine::Consistency::Linearizable => self.retry_until_confirmed(|| self.cluster.fresh()).await,
+            machine::Consistency::Stale => Ok(self.cluster.status().applied),
+        }
+    }
+
+    /// Returns a catalog that reflects everything committed before this call, and a lower bound on its index.
+    ///
+    /// Without a quorum, or on a parked node, this returns the local catalog, because operators need it to repair the
+    /// cluster.
+    ///
+    /// # Errors
+    /// Returns `unavailable` if this node is still catching up.
+    pub(crate) async fn fresh_catalog(&self) -> Result<(Index, Arc<Catalog>), ApiError> {
+        let fresh = async {
+            while let Err(ReadError::Unconfirmed(_)) = self.cluster.fresh().await {
+                self.environment.sleep(limits::REROUTE_PAUSE).await;
+                self.cluster.leader_known(None).await;
+            }
+        };
+        let is_late = self.cluster.status().parked.is_none()
+            && timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh)
+                .await
+                .is_err();
+        // Read the status first, so that the catalog is never older than the returned index.
+        let status = self.cluster.status();
+        if is_late && status.applied < status.committed && status.parked.is_none() {
+            return Err(ApiError::new(
+                Code::Unavailable,
+                format!(
+                    "this node has applied the log only up to entry {} and is still catching up: retry here or \
+                         on another node",
+                    status.applied
+                ),
+            ));
+        }
+        Ok((status.applied, self.cluster.catalog()))
+    }
+
+    /// Runs an operation that needs the leader's confirmation, retrying with backoff until the deadline while no leader
+    /// can confirm it.
+    async fn retry_until_confirmed<'a, T>(
+        &self,
+        attempt: impl Fn() -> Pending<'a, Result<T, ReadError>>,
+    ) -> Result<T, ApiError> {
+        let deadline = self.environment.clock.now() + self.limits.hold_max;
+        let mut pause = limits::REROUTE_PAUSE;
+        loop {
+            match timeout(&self.environment, self.limits.request_time_max, attempt()).await {
+                Ok(Ok(respond)) => return Ok(respond),
+                Ok(Err(ReadError::Unconfirmed(_))) if self.environment.clock.now() + pause < deadline => {
+                    self.environment.sleep(pause).await;
+                    pause = (pause * 2).min(limits::REROUTE_PAUSE_MAX);
+                    let left = deadline - self.environment.clock.now();
+                    let _ = timeout(&self.environment, left, self.cluster.leader_known(None)).await;
+                }
+                Ok(Err(error)) => return Err(codes::from_read_error(&error)),
+                Err(_) => {
+                    let waited = self.limits.request_time_max.as_secs();
+                    return Err(ApiError::new(
+                        Code::Timeout,
+                        format!("the read timed out after {waited} s: retry here or on another node"),
+                    ));
+                }
+            }
+        }
+    }
+}
+
+/// The current log time, and how far it is ahead of the wall clock.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Now {
+    pub(crate) log: TimeMs,
+    ahead_ms: u64,
+}
+
+impl Now {
+    /// Converts a log time to wall-clock time, in milliseconds.
+    pub(crate) fn to_wall_clock(self, time: TimeMs) -> u64 {
+        time.0.saturating_sub(self.ahead_ms)
+    }
+}

@@ -1,0 +1,65 @@
+//! The parts that the embedding binary supplies: the checks of modules and programs, and the `documents` application.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::wire::Manifest;
+use machine::{Catalog, Contract, Digest, TransformError};
+
+/// Validates a module's bytes before they are written to the log. An error contains a stable code and a human-readable
+/// message.
+pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), (String, String)> + Send + Sync>;
+
+/// A human-readable description of each program in a manifest, with the result of compiling it.
+pub type CompiledPrograms = Vec<(String, Result<(), TransformError>)>;
+
+/// Compiles a manifest's programs in the same way that every node does before the switch.
+pub type ProgramCheck = Arc<dyn Fn(&Catalog, &Contract) -> CompiledPrograms + Send + Sync>;
+
+/// The application that implements collections, as a binary embeds it.
+#[derive(Debug, Clone)]
+pub struct Documents {
+    pub(crate) level_2: Release,
+    pub(crate) current: Release,
+}
+
+impl Documents {
+    /// Creates the application from two pairs of manifest and module: `level_2` for clusters below level 3, and
+    /// `current` for clusters at level 3 or higher.
+    #[must_use]
+    pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
+        Documents {
+            level_2: Release::new(level_2.0, level_2.1),
+            current: Release::new(current.0, current.1),
+        }
+    }
+
+    /// Marks commands of the current module as internal, so that only its timers can run them.
+    #[must_use]
+    pub fn with_internal_commands(mut self, commands: BTreeSet<String>) -> Documents {
+        self.current.internal_commands = commands;
+        self
+    }
+}
+
+/// One release of the `documents` application.
+#[derive(Debug, Clone)]
+pub(crate) struct Release {
+    pub manifest: Manifest,
+    pub internal_commands: BTreeSet<String>,
+    pub module: Bytes,
+    pub digest: Digest,
+}
+
+impl Release {
+    fn new(manifest: Manifest, module: Bytes) -> Release {
+        let digest = Digest::of(&module);
+        Release {
+            manifest,
+            internal_commands: BTreeSet::new(),
+            module,
+            digest,
+        }
+    }
+}
