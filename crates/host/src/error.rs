@@ -66,6 +66,22 @@ pub enum PrepareError {
 }
 
 impl PrepareError {
+    /// Returns a stable error code.
+    #[must_use]
+    pub fn code(&self) -> &'static str {
+        match self {
+            PrepareError::DigestMismatch { .. } => "module_digest_mismatch",
+            PrepareError::ModuleMissing { .. } => "module_missing",
+            PrepareError::Module(error) => module_code(error),
+            PrepareError::UnknownMeter { .. } => "meter_unknown",
+            PrepareError::AbiVersion { .. } => "module_abi_version",
+            PrepareError::SelfTest(_) => "module_self_test_failed",
+            PrepareError::Compile(_) => "module_compile_failed",
+            PrepareError::NativeNotLinked { .. } => "native_not_linked",
+            PrepareError::Engine(_) => "engine_unavailable",
+        }
+    }
+
     /// Returns whether the error is specific to this node, so that a later retry or a different binary may help.
     /// Otherwise, the module itself is invalid and fails on every node.
     #[must_use]
@@ -81,5 +97,26 @@ impl PrepareError {
             | PrepareError::SelfTest(_)
             | PrepareError::Compile(_) => false,
         }
+    }
+}
+
+fn module_code(error: &ModuleError) -> &'static str {
+    match error {
+        ModuleError::NotWasm => "module_not_wasm",
+        ModuleError::Component => "module_is_component",
+        ModuleError::Invalid { .. } => "module_invalid",
+        ModuleError::FeatureNotAllowed { .. } => "module_feature_not_allowed",
+        ModuleError::ModuleTooLarge { .. } => "module_too_large",
+        ModuleError::TooMany { .. } => "module_has_too_many",
+        ModuleError::ImportNotAllowed { .. } => "module_import_not_allowed",
+        ModuleError::ImportNotFunction { .. } => "module_import_not_function",
+        ModuleError::ImportType { .. } => "module_import_type",
+        ModuleError::ExportMissing { .. } => "module_export_missing",
+        ModuleError::ExportType { .. } => "module_export_type",
+        ModuleError::MemoryNotExported => "module_memory_not_exported",
+        ModuleError::ReservedExport { .. } => "module_export_reserved",
+        ModuleError::MemoryTooLarge { .. } => "module_memory_too_large",
+        ModuleError::TableTooLarge { .. } => "module_table_too_large",
+        ModuleError::Defect { .. } => "module_not_metered",
     }
 }
