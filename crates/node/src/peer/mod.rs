@@ -308,7 +308,7 @@ mod tests {
             name: "b".into(),
             peer_address: "b.example:7071".into(),
             http_address: String::new(),
-            level_max: LEVEL_MAX,
+            level_max: machine::LEVEL_MAX,
             binary: String::new(),
         };
         let mut catalog = Catalog::default();

@@ -218,8 +218,8 @@ mod tests {
         let environment = environment::real::environment();
         let directory = tempfile::tempdir().expect("a directory");
         let identity = Identity {
-            cluster: ClusterId(7),
-            node: NodeId(1),
+            cluster: machine::ClusterId(7),
+            node: machine::NodeId(1),
         };
         let log = Log::open(&environment, directory.path(), identity, LogOptions::default());
         let log = log.expect("a log").log;
