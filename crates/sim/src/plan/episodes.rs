@@ -237,13 +237,19 @@ impl Episodes {
         }
         self.wait(5, 30);
         self.add_action(Action::RestoreCopyIfDetectable(copy));
-        self.await_event(Event::Start, 20_000);
-        self.add_actions([Action::Cut(other, copy), Action::Cut(copy, other)]);
-        self.add_actions([
+        let reconnect = [
             Action::HealLink(LEADER, copy),
             Action::HealLink(copy, LEADER),
             Action::Resume(LEADER),
-        ]);
+        ];
+        // If the node reaches both members, it starts at once, and only the term that it adopts keeps it from following
+        // the old leader. Otherwise it has to wait for the old leader's response.
+        if self.rng.split(0).per_mille(750) {
+            self.add_actions(reconnect.clone());
+        }
+        self.await_event(Event::Start, 20_000);
+        self.add_actions([Action::Cut(other, copy), Action::Cut(copy, other)]);
+        self.add_actions(reconnect);
         self.burst(6, 1500, 20);
         self.wait(700, 1500);
     }
