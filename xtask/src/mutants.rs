@@ -1,7 +1,8 @@
 //! Checks that the simulator finds each deliberate bug in `crates/sim/mutants`.
 //!
 //! A mutant is a patch. It may also change openraft, whose source is then copied to `vendored`. If its description has a
-//! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count.
+//! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count. Otherwise, a line
+//! `Scenario: NAME` names a scenario to run before the seeds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,7 +32,7 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
             copy_library(root, &tree)?;
         }
         apply(&tree, &patch)?;
-        match is_found(root, &tree, seed_limit(&std::fs::read_to_string(&patch)?)?)? {
+        match is_found(root, &tree, &std::fs::read_to_string(&patch)?)? {
             Some(by) => println!("mutants: {name}: found by {by}"),
             None => survived.push(name),
         }
@@ -42,11 +43,15 @@ pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
     bail!("the simulator did not find these mutants: {}", survived.join(", "))
 }
 
+/// Returns the rest of the line in a patch's description that starts with `label`.
+fn field<'a>(patch: &'a str, label: &str) -> Option<&'a str> {
+    let mut description = patch.lines().take_while(|line| !line.starts_with("diff --git"));
+    description.find_map(|line| line.strip_prefix(label)).map(str::trim)
+}
+
 /// Returns the number in the description's `Seeds:` line, if there is one.
 fn seed_limit(patch: &str) -> anyhow::Result<Option<u32>> {
-    let mut description = patch.lines().take_while(|line| !line.starts_with("diff --git"));
-    let limit = description.find_map(|line| line.strip_prefix("Seeds:"));
-    let limit = limit.map(|number| number.trim().parse()).transpose();
+    let limit = field(patch, "Seeds:").map(str::parse).transpose();
     limit.context("a mutant's `Seeds:` line must contain a number")
 }
 
@@ -158,7 +163,8 @@ fn apply(tree: &Path, patch: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns the first violation. Seeds run in order from 1, so a failing seed is also the number of seeds needed.
-fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result<Option<String>> {
+fn is_found(root: &Path, tree: &Path, patch: &str) -> anyhow::Result<Option<String>> {
+    let seed_limit = seed_limit(patch)?;
     let mut build = cargo_sharing_dependencies(root, tree, Sources::Mutant);
     // The example enables the features of dev-dependencies, with which the tests have compiled the dependencies.
     build.args([
@@ -178,6 +184,13 @@ fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result
         let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
         Ok(stdout.lines().find(|line| is_violation(line)).map(str::to_owned))
     };
+    if let (None, Some(name)) = (seed_limit, field(patch, "Scenario:")) {
+        let file = tree.join(format!("crates/sim/scenarios/{name}.txt"));
+        anyhow::ensure!(file.exists(), "the mutant's scenario {name} does not exist");
+        if let Some(found) = violation(&["scenario", &file.to_string_lossy()])? {
+            return Ok(Some(found));
+        }
+    }
     let by_seed = violation(&["--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
     if by_seed.is_some() || seed_limit.is_some() {
         return Ok(by_seed);
