@@ -4,7 +4,8 @@ use client::wire::{BatchAnswer, BatchOutcome, Code, Problem};
 use machine::{Decision, Failure, FailureCode, Index, Offset, ReadError, SubmitError};
 
 /// An error response. The problem is boxed because it is much larger than the `Ok` value of most results.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.detail)]
 pub(crate) struct ApiError(pub Box<Problem>);
 
 impl ApiError {
@@ -57,8 +58,20 @@ impl ApiError {
     }
 }
 
+impl From<SubmitError> for ApiError {
+    fn from(error: SubmitError) -> Self {
+        from_submit_error(&error)
+    }
+}
+
+impl From<ReadError> for ApiError {
+    fn from(error: ReadError) -> Self {
+        from_read_error(&error)
+    }
+}
+
 /// Converts the failure to submit a request or control entry. The router adds the leader's address.
-pub(crate) fn from_submit_error(error: &SubmitError) -> ApiError {
+fn from_submit_error(error: &SubmitError) -> ApiError {
     match error {
         SubmitError::NotLeader { .. } => ApiError::new(
             Code::NotLeader,
@@ -93,7 +106,7 @@ pub(crate) fn wrong_value() -> ApiError {
 }
 
 /// Converts the failure of a read.
-pub(crate) fn from_read_error(error: &ReadError) -> ApiError {
+fn from_read_error(error: &ReadError) -> ApiError {
     match error {
         ReadError::UnknownApplication(_) => ApiError::new(
             Code::UnknownApplication,

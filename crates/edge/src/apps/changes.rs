@@ -21,9 +21,9 @@ pub(crate) use super::service::step_named;
 use super::service::{self, StepChange, StepResponse};
 use super::{redact, rehearsal};
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::feed::{Feed, FeedFormat, last_event_id};
+use crate::http::feed::{Feed, FeedError, FeedFormat, Woken, last_event_id};
 use crate::http::json::{parse, parse_optional};
 use crate::http::media::{self, Media};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
@@ -32,7 +32,6 @@ use crate::principal::principal_of;
 use crate::service::{Api, Call, Now, Written};
 use crate::tables::conversion;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownChange, Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[
     Code::ManifestInvalid, Code::ModuleInvalid, Code::ModuleIncomplete, Code::ModuleDigestMismatch, Code::ChangeRefused,
@@ -43,7 +42,7 @@ problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::Chan
 /// List the retained application changes
 #[utoipa::path(
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
-    responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), ListProblems),
+    responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -63,7 +62,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
 /// changes, because clients of the first release support no other kind.
 #[utoipa::path(
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
-    responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), ListProblems),
+    responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), CatalogProblems),
 )]
 pub(crate) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -382,7 +381,7 @@ struct Watch {
 }
 
 impl Feed for Watch {
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         while !self.ended {
             let index = self.api.cluster.status().applied;
             let catalog = self.api.cluster.catalog();
@@ -397,27 +396,18 @@ impl Feed for Watch {
                 self.ended = change.stage.is_final();
                 let mut out = Vec::new();
                 let id = change.history.last().map_or(self.id.0, |event| event.index.0);
-                self.form
-                    .put(id, &record_at(self.api.now()), &mut out)
-                    .map_err(|error| error.to_string())?;
+                self.form.put(id, &record_at(self.api.now()), &mut out)?;
                 return Ok(Some(out.into()));
             }
             drop(catalog);
             match self.wait(index.next()).await {
-                Woken::Applied => {}
+                Woken::Updated => {}
                 Woken::Stopped => return Ok(None),
                 Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
             }
         }
         Ok(None)
     }
-}
-
-/// The event that ended a wait for updates.
-enum Woken {
-    Applied,
-    Heartbeat,
-    Stopped,
 }
 
 impl Watch {
@@ -434,7 +424,7 @@ impl Watch {
         let stopped = self.api.stopping.triggered().fuse();
         futures::pin_mut!(applied, heartbeat, stopped);
         futures::select_biased! {
-            () = applied => Woken::Applied,
+            () = applied => Woken::Updated,
             () = stopped => Woken::Stopped,
             () = heartbeat => Woken::Heartbeat,
         }

@@ -46,7 +46,6 @@ impl Parameters for CommandParameters {
 #[utoipa::path(
     post, path = "/v1/apps/{app}/commands/{command}", tag = "commands", operation_id = "submit_command",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("command" = String, Path, description = "The command's name.", example = "open"),
         CommandParameters,
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the command belongs to."),

@@ -7,7 +7,7 @@ use axum::extract::State;
 use client::wire::{Code, InternalCommands};
 use machine::ReadError;
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::UrlPath;
 use crate::service::Api;
@@ -20,7 +20,6 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// because clients of 0.2.0 would reject it.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
 )]
 pub(crate) async fn list(
@@ -29,7 +28,7 @@ pub(crate) async fn list(
 ) -> Result<Json<InternalCommands>, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     if !catalog.applications.contains_key(&application) {
-        return Err(codes::from_read_error(&ReadError::UnknownApplication(application)));
+        return Err(ReadError::UnknownApplication(application).into());
     }
     let mut response = InternalCommands::default();
     for (version, contract) in catalog.contracts.get(&application).into_iter().flatten() {

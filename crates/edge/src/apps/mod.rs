@@ -28,19 +28,18 @@ use machine::{Application, ApplicationVersion, ArchivedVersion, Catalog, Consist
 
 use self::convert::show_version;
 pub(crate) use self::convert::{read_contract, read_manifest};
-use crate::codes::{self, ApiError};
-use crate::http::error_sets::{ANY, problems};
+use crate::codes::ApiError;
+use crate::http::error_sets::{ANY, CatalogProblems, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};
 use crate::service::Api;
 use crate::tables::{conversion, indexes, moves};
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::Unavailable]);
 
 /// List applications
 #[utoipa::path(
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
-    responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), ListProblems),
+    responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), CatalogProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ApplicationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -61,7 +60,6 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Application
 #[utoipa::path(
     get, path = "/v1/apps/{app}", tag = "applications", operation_id = "show_application",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("version" = Option<u32>, Query, description = "Return only this version, even if it is archived.", example = 1),
     ),
     responses((status = 200, description = "The application.", body = ApplicationInfo), ShowProblems),
@@ -73,7 +71,7 @@ pub(super) async fn show(
 ) -> Result<Json<ApplicationInfo>, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     let Some(application) = catalog.applications.get(&name) else {
-        return Err(codes::from_read_error(&machine::ReadError::UnknownApplication(name)));
+        return Err(machine::ReadError::UnknownApplication(name).into());
     };
     let mut app = info(&catalog, &name, application);
     // Do not use `UrlQuery`, which rejects unknown parameters. Released versions of this route ignore them.

@@ -5,7 +5,7 @@ use environment::channel::oneshot;
 use environment::timeout;
 use machine::{Contract, Manifest, SubmitError, TransformError, Upcast};
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::service::Api;
 use crate::service::embedded::CompiledPrograms;
 
@@ -106,7 +106,7 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
     };
     let Ok(Ok(_permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
         let reason = "too many versions are being validated".to_owned();
-        return Err(codes::from_submit_error(&SubmitError::Overloaded(reason)));
+        return Err(SubmitError::Overloaded(reason).into());
     };
     let (sender, receiver) = oneshot::channel();
     let catalog = api.cluster.catalog();

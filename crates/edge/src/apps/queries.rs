@@ -26,7 +26,6 @@ problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::Unsu
 #[utoipa::path(
     post, path = "/v1/apps/{app}/queries/{query}", tag = "reads", operation_id = "ask_query",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("query" = String, Path, description = "The query's name.", example = "total"),
         ConsistencyParameter,
     ),

@@ -23,7 +23,6 @@ problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
 /// and are available again if it is reinstalled.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/remove", tag = "applications", operation_id = "remove_application",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     request_body(content = Option<RemovalRequest>, description = "An optional reason.", example = json!({"reason": "moved"})),
     responses((status = 200, description = "The index of the log entry that removed the application.", body = ApplicationRemoved), Problems),
 )]
@@ -54,7 +53,6 @@ pub(crate) async fn remove(
 /// request until `gone` is true. The application's events and consumers are then deleted as well.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     responses((status = 200, description = "Whether the purge is complete.", body = ApplicationPurged), Problems),
 )]
 pub(crate) async fn purge(
@@ -85,10 +83,7 @@ pub(crate) async fn purge(
 /// back. This request permanently deletes a bounded number of those rows. Repeat it until `gone` is true.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/tables/{table}/purge", tag = "applications", operation_id = "purge_table",
-    params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "totals"),
-    ),
+    params(("table" = String, Path, description = "The table's name.", example = "totals")),
     responses((status = 200, description = "Whether the purge is complete.", body = TablePurged), Problems),
 )]
 pub(crate) async fn purge_table(

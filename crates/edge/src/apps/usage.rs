@@ -24,7 +24,7 @@ problems!(Problems: READ);
 /// version.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/usage", tag = "applications", operation_id = "show_usage",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger"), ConsistencyParameter),
+    params(ConsistencyParameter),
     responses((status = 200, description = "The usage by command and version, and by consumer.", body = ApplicationUsage), Problems),
 )]
 pub(crate) async fn show(

@@ -18,7 +18,7 @@ use machine::{Index, Read, ReadValue, SubmitError};
 use serde::Deserialize;
 
 use self::upload::Upload;
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
@@ -135,7 +135,7 @@ pub(crate) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl 
     check_media(headers)?;
     let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.blobs.acquire()).await else {
         let detail = "too many uploads are in progress".to_owned();
-        return Err(codes::from_submit_error(&SubmitError::Overloaded(detail)));
+        return Err(SubmitError::Overloaded(detail).into());
     };
     Ok(permit)
 }

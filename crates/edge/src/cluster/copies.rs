@@ -11,7 +11,7 @@ use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, CopiedSnapshot, CopyRecord, EntriesParameters};
 use machine::{CopyId, Index, ReadError};
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::service::Api;
@@ -36,11 +36,7 @@ problems!(EndProblems: ANY, &[Code::UnknownCopy]);
     responses((status = 200, description = "The copy's id, and the available snapshots and log range.", body = CopyRecord), BeginProblems),
 )]
 pub(crate) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord>, ApiError> {
-    let listing = api
-        .cluster
-        .begin_copy()
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    let listing = api.cluster.begin_copy().await?;
     let snapshots = listing.snapshots.iter().map(|snapshot| CopiedSnapshot {
         index: snapshot.index.0,
         digest: snapshot.digest.to_string(),
@@ -122,12 +118,12 @@ pub(crate) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<Stri
 }
 
 fn bytes(provided: Result<Bytes, ReadError>) -> Result<Response, ApiError> {
-    let bytes = provided.map_err(|error| codes::from_read_error(&error))?;
+    let bytes = provided?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
 /// Parses a copy id. A malformed id is reported as an unknown copy.
 fn parse(copy: &str) -> Result<CopyId, ApiError> {
     let id = u64::from_str_radix(copy, 16).ok().map(CopyId);
-    id.ok_or_else(|| codes::from_read_error(&ReadError::UnknownCopy))
+    id.ok_or_else(|| ApiError::from(ReadError::UnknownCopy))
 }

@@ -9,14 +9,13 @@ use client::wire::{Code, SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 use machine::{Body, Index, SkipEntry, Skipped};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse_optional;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
 
 /// Skip a log entry
@@ -57,7 +56,7 @@ pub(crate) async fn skip(
 /// effect.
 #[utoipa::path(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",
-    responses((status = 200, description = "The skipped entries, in log order.", body = SkippedList), ListProblems),
+    responses((status = 200, description = "The skipped entries, in log order.", body = SkippedList), CatalogProblems),
 )]
 pub(crate) async fn skipped(State(api): State<Arc<Api>>) -> Result<Json<SkippedList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;

@@ -11,15 +11,12 @@ use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
 
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::json::parse_optional;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::members;
 use crate::service::Api;
-
-problems!(ShowProblems: ANY, &[Code::Unavailable]);
-problems!(Problems: WRITE, &[Code::ChangeRefused]);
 
 /// Show the cluster's level
 ///
@@ -27,7 +24,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
 /// entry enables once every member supports it. Until then, each node can be downgraded to its old binary.
 #[utoipa::path(
     get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
-    responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), ShowProblems),
+    responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), CatalogProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -72,7 +69,7 @@ pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
 #[utoipa::path(
     post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
     request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
-    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), Problems),
+    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), ControlProblems),
 )]
 pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
@@ -121,7 +118,7 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
 /// therefore still be downgraded to its old binary.
 #[utoipa::path(
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
-    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), Problems),
+    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), ControlProblems),
 )]
 pub(crate) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api
@@ -143,7 +140,7 @@ pub(crate) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Resul
 /// supports the next level.
 #[utoipa::path(
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
-    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), Problems),
+    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), ControlProblems),
 )]
 pub(crate) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api

@@ -9,18 +9,16 @@ use axum::response::{IntoResponse, Response};
 use client::wire::TraceList;
 
 use super::status;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::AnyProblems;
 use crate::service::Api;
 use crate::telemetry::routes::PAGE_TYPE;
-
-problems!(NoProblems: ANY);
 
 /// Get this node's metrics
 ///
 /// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
 #[utoipa::path(
     get, path = "/metrics", tag = "cluster", operation_id = "metrics",
-    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), NoProblems),
+    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), AnyProblems),
 )]
 pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let confirmed = status::confirmed(&api).await;
@@ -35,7 +33,7 @@ pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
 /// Returns the most recent and the slowest traces, each with its stage timings.
 #[utoipa::path(
     get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
-    responses((status = 200, description = "The traces.", body = TraceList), NoProblems),
+    responses((status = 200, description = "The traces.", body = TraceList), AnyProblems),
 )]
 pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
     Json(api.router.observer.traces())

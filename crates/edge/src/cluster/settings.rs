@@ -9,7 +9,7 @@ use client::wire::{Code, SettingChanged, SettingList, SettingRecord, SettingRequ
 use machine::{Body, ChangeSetting, Setting};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
@@ -17,7 +17,6 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 
 /// List cluster settings
@@ -25,7 +24,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 /// If a setting is not set, each node uses its own command-line flag. A setting without a flag is then disabled.
 #[utoipa::path(
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
-    responses((status = 200, description = "All settings.", body = SettingList), ListProblems),
+    responses((status = 200, description = "All settings.", body = SettingList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
 use machine::Index;
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::service::Api;
@@ -34,11 +34,7 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
     responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), CreateProblems),
 )]
 pub(crate) async fn create(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
-    let listing = api
-        .cluster
-        .snapshot()
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    let listing = api.cluster.snapshot().await?;
     let files = listing.files.into_iter().map(|file| SnapshotFile {
         name: file.name,
         bytes: file.bytes,
@@ -72,7 +68,7 @@ pub(crate) async fn chunk(
     UrlQuery(parameters): UrlQuery<ChunkParameters>,
 ) -> Result<Response, ApiError> {
     let chunk = api.cluster.snapshot_chunk(Index(index), file, parameters.from).await;
-    let bytes = chunk.map_err(|error| codes::from_read_error(&error))?;
+    let bytes = chunk?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
@@ -85,11 +81,7 @@ pub(crate) async fn chunk(
     responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
 )]
 pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, ApiError> {
-    let scanned = api
-        .cluster
-        .scan_disk()
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    let scanned = api.cluster.scan_disk().await?;
     Ok(Json(VerifyRecord {
         name: api.cluster.catalog().node_name(api.cluster.status().node),
         index: scanned.index.0,

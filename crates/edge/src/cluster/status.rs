@@ -12,7 +12,7 @@ use environment::timeout;
 use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
 
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{AnyProblems, problems};
 use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
 use crate::members;
 use crate::service::Api;
@@ -22,8 +22,6 @@ const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
 /// The timeout for counting failed timers. A node must report its status even if it cannot read its state.
 const FAILED_TIMERS_TIME_MAX: Duration = Duration::from_secs(3);
 
-problems!(ShowProblems: ANY);
-problems!(AliveProblems: ANY);
 // The 503 of `/readyz` is documented as a normal response, not as a problem.
 problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 
@@ -33,7 +31,7 @@ problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 #[utoipa::path(
     get, path = "/v1/status", tag = "cluster", operation_id = "show_status",
     params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
-    responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), ShowProblems),
+    responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), AnyProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
     // Unlike other routes, this one has always ignored unknown parameters.
@@ -237,7 +235,7 @@ fn show_role(role: machine::Role) -> wire::Role {
 /// is waiting for a leader, catching up or parked, because a restart would not help.
 #[utoipa::path(
     get, path = "/healthz", tag = "health", operation_id = "alive",
-    responses((status = 200, description = "The process is responding.", body = Health), AliveProblems),
+    responses((status = 200, description = "The process is responding.", body = Health), AnyProblems),
 )]
 pub(crate) async fn alive() -> (HealthHeaders, Json<Health>) {
     (NO_STORE, Json(HEALTHY))

@@ -16,13 +16,11 @@ use serde::Deserialize;
 use super::status;
 use crate::apps::{self, changes};
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::AnyProblems;
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::http::feed::{Feed, FeedFormat, last_event_id};
+use crate::http::feed::{Feed, FeedError, FeedFormat, last_event_id};
 use crate::limits::{FOLLOW_PAUSE, WATCH_PAUSE};
 use crate::service::{Api, Now};
-
-problems!(Problems: ANY);
 
 const KINDS: [&str; 3] = ["status", "change", "application"];
 
@@ -56,7 +54,7 @@ impl Parameters for WatchParameters {
         (status = 200, description = "A stream of records.", content(
             (WatchRecord = "application/x-ndjson"), (WatchRecord = "text/event-stream"),
         )),
-        Problems,
+        AnyProblems,
     ),
 )]
 pub(crate) async fn watch(
@@ -115,7 +113,7 @@ struct SentState {
 }
 
 impl Feed for Watch {
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         loop {
             if self.api.stopping.is_triggered() {
                 return Ok(None);
@@ -137,7 +135,7 @@ impl Feed for Watch {
 
 impl Watch {
     /// Returns the applied index, and the encoded records of everything that changed since the previous call.
-    fn poll_updates(&mut self) -> Result<(Index, Bytes), String> {
+    fn poll_updates(&mut self) -> Result<(Index, Bytes), FeedError> {
         // Read the status first, so that the catalog is never older than the reported index.
         let status = status::of_node(&self.api);
         let catalog = self.api.cluster.catalog();
@@ -167,9 +165,7 @@ impl Watch {
                     index: index.0,
                     watched,
                 };
-                self.form
-                    .put(index.0, &record, &mut out)
-                    .map_err(|error| error.to_string())?;
+                self.form.put(index.0, &record, &mut out)?;
             }
         }
         Ok((index, out.into()))

@@ -91,11 +91,7 @@ impl Parameters for VersionsParameters {
 /// Send it as `If-Match` to make a write succeed only if the document has not changed since.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "get_document",
-    params(
-        ("collection" = String, Path, description = "The collection.", example = "books"),
-        ("id" = String, Path, description = "The document's id.", example = "dune"),
-        DocumentReadParameters,
-    ),
+    params(DocumentReadParameters),
     responses(
         (status = 200, description = "The document.", body = serde_json::Value, headers(
             ("Seachange-Expires-At-Ms" = u64, description = "The expiry time in milliseconds since the Unix epoch, if the document expires."),
@@ -158,7 +154,7 @@ fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) ->
 /// repeat the request with `cursor` set to `next` to get the next page.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
-    params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentsParameters),
+    params(DocumentsParameters),
     responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
 )]
 pub(super) async fn list(
@@ -181,11 +177,7 @@ pub(super) async fn list(
 /// the request with `cursor` set to `next`.
 #[utoipa::path(
     get, path = "/v1/collections/{collection}/documents/{id}/versions", tag = "documents", operation_id = "list_document_versions",
-    params(
-        ("collection" = String, Path, description = "The collection.", example = "books"),
-        ("id" = String, Path, description = "The document's id.", example = "dune"),
-        VersionsParameters,
-    ),
+    params(VersionsParameters),
     responses((status = 200, description = "All versions, or the requested page.", body = DocumentList), ReadProblems),
 )]
 pub(super) async fn versions(
@@ -228,7 +220,7 @@ pub(super) async fn versions(
 /// The response body and the `Location` header contain the id.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "create_document",
-    params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentParameters),
+    params(DocumentParameters),
     request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
         example = json!({"title": "Dune", "author": "Frank Herbert"})),
     responses((status = 201, description = "The document was created.", body = DocumentWritten), WriteProblems),
@@ -251,8 +243,6 @@ pub(super) async fn create(
 #[utoipa::path(
     put, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "put_document",
     params(
-        ("collection" = String, Path, description = "The collection.", example = "books"),
-        ("id" = String, Path, description = "The document's id.", example = "dune"),
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
         ("If-None-Match" = Option<String>, Header, description = "`*`: write only if the document does not exist."),
@@ -289,8 +279,6 @@ pub(super) async fn put_one(
 #[utoipa::path(
     patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
     params(
-        ("collection" = String, Path, description = "The collection.", example = "books"),
-        ("id" = String, Path, description = "The document's id.", example = "dune"),
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
     ),
@@ -310,11 +298,7 @@ pub(super) async fn patch_one(
 /// Delete a document
 #[utoipa::path(
     delete, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "delete_document",
-    params(
-        ("collection" = String, Path, description = "The collection.", example = "books"),
-        ("id" = String, Path, description = "The document's id.", example = "dune"),
-        ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."),
-    ),
+    params(("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags.")),
     responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(
@@ -331,7 +315,6 @@ pub(super) async fn delete_one(
 /// The writes are atomic: either all are applied in one log entry, or none is.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
-    params(("collection" = String, Path, description = "The collection.", example = "books")),
     request_body(content = DocumentWrites, description = "The writes. At most 5,000 writes and 1 MiB.", example = json!({"writes": [
         {"how": "replace", "id": "dune", "document": {"title": "Dune"}}, {"how": "delete", "id": "draft"}
     ]})),

@@ -14,6 +14,7 @@ use super::collections::{APPLICATION, HISTORY};
 use super::service::{Document, DocumentList, Stored, as_unknown_collection, read_row};
 use crate::codes::{self, ApiError};
 use crate::http::cursor::{self, Range};
+use crate::http::feed::FeedError;
 use crate::service::Api;
 use crate::tables;
 
@@ -117,8 +118,7 @@ impl History {
         let state = (api, self, first.next, has_items);
         let pages = stream::try_unfold(state, |(api, history, cursor, mut has_items)| async move {
             let Some(cursor) = cursor else { return Ok(None) };
-            let page = history.read_page(&api, Some(&cursor), None).await;
-            let page = page.map_err(|error| std::io::Error::other(error.0.detail))?;
+            let page = history.read_page(&api, Some(&cursor), None).await?;
             let mut chunk = append_items(Vec::new(), &page.documents, &mut has_items)?;
             if page.next.is_none() {
                 chunk.extend_from_slice(br#"],"more":false}"#);
@@ -131,7 +131,7 @@ impl History {
 }
 
 /// Continues a JSON array.
-fn append_items(mut json: Vec<u8>, documents: &[Document], has_items: &mut bool) -> std::io::Result<Vec<u8>> {
+fn append_items(mut json: Vec<u8>, documents: &[Document], has_items: &mut bool) -> Result<Vec<u8>, FeedError> {
     for document in documents {
         if std::mem::replace(has_items, true) {
             json.push(b',');

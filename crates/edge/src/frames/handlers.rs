@@ -34,7 +34,7 @@ impl Frames {
                 return responses;
             }
             Job::TooLarge(correlation, reason) => {
-                let refusal = codes::from_submit_error(&SubmitError::TooLarge(reason));
+                let refusal = ApiError::from(SubmitError::TooLarge(reason));
                 (correlation, Err(refusal), &self.submits)
             }
             Job::OpenSession(correlation) => (correlation, self.open_session(client).await, &self.sessions),
@@ -212,7 +212,7 @@ impl Frames {
                     Err(codes::wrong_value())
                 }
             },
-            Ok(Err(error)) => Err(codes::from_read_error(&error)),
+            Ok(Err(error)) => Err(error.into()),
             Err(_) => Err(ApiError::new(
                 Code::Timeout,
                 format!("the read timed out after {limit:?}: retry here or on another node"),
@@ -230,7 +230,7 @@ impl Frames {
             | SubmitError::Overloaded(_)
             | SubmitError::TooLarge(_)
             | SubmitError::DiskFull(_)
-            | SubmitError::Unavailable(_) => return codes::from_submit_error(&error),
+            | SubmitError::Unavailable(_) => return error.into(),
         };
         // An unknown outcome must stay unknown, so that the client never assumes that the request had no effect.
         let in_doubt = matches!(error, SubmitError::OutcomeUnknown(_));
@@ -244,8 +244,8 @@ impl Frames {
             return handed_over();
         }
         match self.router.leader_http(leader, bytes, limit).await {
-            Ok(address @ Some(_)) => codes::from_submit_error(&error).with_leader(address),
-            Ok(None) | Err(_) if in_doubt => codes::from_submit_error(&error),
+            Ok(address @ Some(_)) => ApiError::from(error).with_leader(address),
+            Ok(None) | Err(_) if in_doubt => error.into(),
             Ok(None) => self.router.no_leader(),
             Err(refusal) => refusal,
         }

@@ -46,8 +46,8 @@ impl FramedConnection {
             Ok(Err(error)) => error,
             Err(_) => ConnectionError::TimedOut("the first frame"),
         };
-        if let ConnectionError::Rejected(problem) = &error {
-            pipe.push(CONNECTION, &error_frame(&ApiError(problem.clone())));
+        if let ConnectionError::Rejected(refusal) = &error {
+            pipe.push(CONNECTION, &error_frame(refusal));
         }
         close(server, &mut pipe).await;
         Err(error)

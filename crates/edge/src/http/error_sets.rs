@@ -70,6 +70,13 @@ macro_rules! problems {
 
 pub(crate) use problems;
 
+// The errors that many operations share: those of any operation, of one that waits for a fresh catalog or for a read
+// barrier, and of one that proposes a control entry.
+problems!(pub(crate) AnyProblems: ANY);
+problems!(pub(crate) CatalogProblems: ANY, &[Code::Unavailable]);
+problems!(pub(crate) BarrierProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(pub(crate) ControlProblems: WRITE, &[Code::ChangeRefused]);
+
 /// Builds one OpenAPI response per HTTP status, with an example for each code.
 pub(crate) fn describe(sets: &[&[Code]]) -> BTreeMap<String, RefOr<Response>> {
     let mut by_status: BTreeMap<u16, Vec<Code>> = BTreeMap::new();

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream;
+use machine::{Offset, ReadError};
 use serde::Serialize;
 
 use crate::codes::ApiError;
@@ -45,13 +46,33 @@ pub(crate) enum FeedFormat {
     Events,
 }
 
+/// The reason that a streaming response is aborted after it has started. It is only logged.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FeedError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error(transparent)]
+    Encode(#[from] serde_json::Error),
+    #[error("the stream ends at {end}, before {next}")]
+    PastEnd { end: Offset, next: Offset },
+}
+
+/// The event that ended a feed's wait for updates.
+pub(crate) enum Woken {
+    Updated,
+    Heartbeat,
+    Stopped,
+}
+
 /// A source of records for a streaming response.
 pub(crate) trait Feed: Send + 'static {
     /// Returns the next chunk of the body, which contains encoded records or a heartbeat. Returns `None` at the end.
     ///
     /// # Errors
     /// An error aborts the connection, so that the client cannot mistake a partial response for a complete one.
-    fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, String>> + Send;
+    fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, FeedError>> + Send;
 }
 
 impl FeedFormat {
@@ -196,7 +217,7 @@ pub(crate) fn response(media_type: &'static str, feed: impl Feed) -> Response {
         match feed.next().await {
             Ok(bytes) => Some((Ok(bytes?), Some(feed))),
             Err(reason) => {
-                tracing::debug!(reason, "a feed ended with an error");
+                tracing::debug!(%reason, "a feed ended with an error");
                 Some((Err(reason), None))
             }
         }

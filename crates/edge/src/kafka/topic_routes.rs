@@ -6,12 +6,12 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use client::wire::{Code, TopicChanged, TopicList, TopicRecord, TopicRequest};
+use client::wire::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 use machine::Body;
 use machine::kafka::{ChangeTopic, TopicStep};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
@@ -19,15 +19,12 @@ use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
-problems!(Problems: WRITE, &[Code::ChangeRefused]);
-
 /// List plain topics
 ///
 /// Their records are written and read with the Kafka protocol.
 #[utoipa::path(
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
-    responses((status = 200, description = "The topics, sorted by name.", body = TopicList), ListProblems),
+    responses((status = 200, description = "The topics, sorted by name.", body = TopicList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, ApiError> {
     let ((index, catalog), streams) = (api.fresh_catalog().await?, api.cluster.streams());
@@ -50,9 +47,8 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>,
 /// Create a topic
 #[utoipa::path(
     post, path = "/v1/topics/{topic}", tag = "streams", operation_id = "create_topic",
-    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
     request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"partitions": 6})),
-    responses((status = 200, description = "The log entry that created the topic.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that created the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn create(
     State(api): State<Arc<Api>>,
@@ -70,9 +66,8 @@ pub(crate) async fn create(
 /// Add partitions to a topic, or change its configs
 #[utoipa::path(
     patch, path = "/v1/topics/{topic}", tag = "streams", operation_id = "alter_topic",
-    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
     request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"configs": {"retention.ms": "-1"}})),
-    responses((status = 200, description = "The log entry that changed the topic.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that changed the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn alter(
     State(api): State<Arc<Api>>,
@@ -90,8 +85,7 @@ pub(crate) async fn alter(
 /// Delete a topic, with its records and committed offsets
 #[utoipa::path(
     delete, path = "/v1/topics/{topic}", tag = "streams", operation_id = "delete_topic",
-    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
-    responses((status = 200, description = "The log entry that deleted the topic.", body = TopicChanged), Problems),
+    responses((status = 200, description = "The log entry that deleted the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn delete(
     State(api): State<Arc<Api>>,

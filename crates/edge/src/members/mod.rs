@@ -9,29 +9,26 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{
-    Code, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
+    MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
 };
 use machine::{Body, Catalog, MemberUpdate, NodeId, UpdateMember};
 
 pub(crate) use self::plan::resolve_names;
 pub(crate) use self::render::show;
-use crate::codes::{self, ApiError};
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::codes::ApiError;
+use crate::http::error_sets::{AnyProblems, ControlProblems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 
-problems!(Problems: ANY);
-problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
-
 /// List members
 ///
 /// Returns the members as seen by the responding node. Only the leader reports each member's replication progress.
 #[utoipa::path(
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
-    responses((status = 200, description = "The members, ordered by id.", body = MemberList), Problems),
+    responses((status = 200, description = "The members, ordered by id.", body = MemberList), AnyProblems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     let status = api.cluster.status();
@@ -51,7 +48,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
 #[utoipa::path(
     post, path = "/v1/members", tag = "cluster", operation_id = "change_members",
     request_body(content = MembersRequest, description = "The future voters.", example = json!({"voters": ["a", "b", "d"]})),
-    responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
+    responses((status = 200, description = "The change's id.", body = Planned), ControlProblems),
 )]
 pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let (request, plan) = plan::read(&api, request).await?;
@@ -66,12 +63,12 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
     post, path = "/v1/members/dry-run", tag = "cluster", operation_id = "dry_run_members",
     request_body(content = MembersRequest, description = "The plan, as for `POST /v1/members`.",
         example = json!({"voters": ["a", "b", "d"]})),
-    responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ChangeProblems),
+    responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ControlProblems),
 )]
 pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
     let (_, plan) = plan::read(&api, request).await?;
     let tolerance = api.cluster.fault_tolerance(Some(plan.clone())).await;
-    let tolerance = tolerance.map_err(|error| codes::from_submit_error(&error))?;
+    let tolerance = tolerance?;
     let mut catalog = Catalog::clone(&api.cluster.catalog());
     let refused = machine::change::check_members(&catalog, &plan).or_else(|| tolerance.degrades(&plan));
     // Add the expected nodes to this copy of the catalog, so that their names can be resolved.
@@ -111,7 +108,7 @@ pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Re
     post, path = "/v1/members/{member}", tag = "cluster", operation_id = "note_member",
     params(("member" = String, Path, description = "The member's name or id.", example = "b")),
     request_body(content = MemberRequest, description = "The requested action.", example = json!({"lead": true})),
-    responses((status = 200, description = "The request was recorded.", body = MemberNoted), ChangeProblems),
+    responses((status = 200, description = "The request was recorded.", body = MemberNoted), ControlProblems),
 )]
 pub(super) async fn update(
     State(api): State<Arc<Api>>,

@@ -14,7 +14,7 @@ use machine::{Body, Change, ChangeId, ControlMigration, Migration, MigrationTabl
 use super::service;
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::Media;
@@ -22,14 +22,13 @@ use crate::http::{check_numbers, media};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, ROWS_BODY_BYTES_MAX};
 use crate::service::{Api, Call, RequestContext, Written};
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
-problems!(ControlProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
+problems!(MigrationProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
 /// List the retained migrations
 #[utoipa::path(
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
-    responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), ListProblems),
+    responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -83,7 +82,7 @@ pub(crate) async fn plan(
     request_body(content = MigrationRows, description = "The next rows of a table.", example = json!({
         "table": "accounts", "rows": [{"key": "ada", "document": "{\"balance\": 1}"}], "all": true
     })),
-    responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), ControlProblems),
+    responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), MigrationProblems),
 )]
 pub(crate) async fn send_rows(
     State(api): State<Arc<Api>>,
@@ -105,7 +104,7 @@ pub(crate) async fn send_rows(
     post, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "steer_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
     request_body(content = MigrationStep, description = "The settings to change.", example = json!({"paused": false})),
-    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), MigrationProblems),
 )]
 pub(crate) async fn control(
     State(api): State<Arc<Api>>,

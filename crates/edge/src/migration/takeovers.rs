@@ -11,21 +11,19 @@ use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
 use super::{handover, service};
 use crate::apps::changes;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::{Api, Call, RequestContext, Written};
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
-problems!(PlanProblems: WRITE, &[Code::ChangeRefused]);
 problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
 /// List this cluster's takeovers
 #[utoipa::path(
     get, path = "/v1/takeovers", tag = "migrations", operation_id = "list_takeovers",
-    responses((status = 200, description = "The takeovers, sorted by id.", body = TakeoverList), ListProblems),
+    responses((status = 200, description = "The takeovers, sorted by id.", body = TakeoverList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -61,7 +59,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
 #[utoipa::path(
     post, path = "/v1/takeovers", tag = "migrations", operation_id = "take_over",
     request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
-    responses((status = 200, description = "The change's id.", body = client::wire::Planned), PlanProblems),
+    responses((status = 200, description = "The change's id.", body = client::wire::Planned), ControlProblems),
 )]
 pub(crate) async fn plan(
     State(api): State<Arc<Api>>,

@@ -15,9 +15,8 @@ use environment::{Environment, Instant, timeout};
 use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
 use tracing::debug;
 
-use super::forward;
-use super::forward::{Destination, Forward, Forwarded};
-use crate::codes::{self, ApiError};
+use super::forward::{self, Destination, Forward, Forwarded};
+use crate::codes::ApiError;
 use crate::http::INDEX_HEADER;
 use crate::limits::{self, Limits};
 use crate::routing::successor;
@@ -87,7 +86,7 @@ impl RetryState {
         match &self.maybe_applied {
             Some(reason) if refusal.code() != Code::OutcomeUnknown => {
                 let detail = format!("{reason}, and then: {}", refusal.0.detail);
-                codes::from_submit_error(&SubmitError::OutcomeUnknown(detail))
+                SubmitError::OutcomeUnknown(detail).into()
             }
             Some(_) | None => refusal,
         }
@@ -131,7 +130,7 @@ impl Router {
                     retry.maybe_applied = Some(reason);
                     None
                 }
-                Ok(Err(error)) => return Err(retry.final_error(codes::from_submit_error(&error))),
+                Ok(Err(error)) => return Err(retry.final_error(error.into())),
                 Err(_) => return Err(too_slow(work.time_max)),
             };
             let leader = leader.filter(|leader| *leader != self.cluster.status().node);
@@ -289,7 +288,7 @@ impl Router {
             // The leader's rejection of this attempt does not rule out that an earlier attempt was applied.
             Forwarded::Response(response) if retry.maybe_applied.is_some() && is_rejected_unprocessed(&response) => {
                 let reason = retry.maybe_applied.take().unwrap_or_default();
-                Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason)))
+                Err(SubmitError::OutcomeUnknown(reason).into())
             }
             Forwarded::Response(response) => Ok(Some(response)),
             Forwarded::NotApplied(reason) => {
@@ -300,7 +299,7 @@ impl Router {
                 retry.maybe_applied = Some(reason);
                 Ok(None)
             }
-            Forwarded::Unknown(reason) => Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason))),
+            Forwarded::Unknown(reason) => Err(SubmitError::OutcomeUnknown(reason).into()),
         }
     }
 
@@ -410,7 +409,7 @@ impl Router {
     /// Returns the error for a write that reached a node that is not the leader and is not allowed to forward it.
     pub fn not_leader(&self, leader: Option<NodeId>) -> ApiError {
         let address = leader.and_then(|leader| self.address(leader));
-        codes::from_submit_error(&SubmitError::NotLeader { leader }).with_leader(address)
+        ApiError::from(SubmitError::NotLeader { leader }).with_leader(address)
     }
 
     /// Returns the error for a write for which no leader was found.
@@ -432,9 +431,10 @@ impl Router {
     fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.held.clone().try_acquire_many_owned(permits).map_err(|_| {
-            codes::from_submit_error(&SubmitError::Overloaded(
+            SubmitError::Overloaded(
                 "no leader is known, and this node has reached its limit of requests that wait for one".into(),
-            ))
+            )
+            .into()
         })
     }
 }
@@ -446,9 +446,7 @@ pub(crate) fn replaced(leader: NodeId) -> String {
 
 pub(crate) fn too_slow(limit: Duration) -> ApiError {
     let waited = limit.as_secs();
-    codes::from_submit_error(&SubmitError::OutcomeUnknown(format!(
-        "the cluster did not respond within {waited} s"
-    )))
+    SubmitError::OutcomeUnknown(format!("the cluster did not respond within {waited} s")).into()
 }
 
 /// Returns whether the response's status means that the request was rejected before it was processed.

@@ -7,14 +7,14 @@ use axum::extract::{Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use client::wire::{
-    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Code, RefusedList,
+    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
     RefusedRecord,
 };
 use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
 
 use crate::authenticator;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
@@ -23,13 +23,10 @@ use crate::principal::principal_of;
 use crate::routing::forward::Forward;
 use crate::service::Api;
 
-problems!(ShowProblems: ANY, &[Code::Unavailable]);
-problems!(pub(crate) ChangeProblems: WRITE, &[Code::ChangeRefused]);
-
 /// Show the caller's identity and whether credentials are required
 #[utoipa::path(
     get, path = "/v1/access", tag = "access", operation_id = "show_access",
-    responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), ShowProblems),
+    responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), CatalogProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -50,7 +47,7 @@ pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
 #[utoipa::path(
     put, path = "/v1/access", tag = "access", operation_id = "change_access",
     request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
@@ -66,7 +63,7 @@ pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result
 #[utoipa::path(
     get, path = "/v1/access/check", tag = "access", operation_id = "check_access",
     params(AccessCheckParameters),
-    responses((status = 200, description = "Whether the permission is granted, and by which role.", body = AccessCheck), ShowProblems),
+    responses((status = 200, description = "Whether the permission is granted, and by which role.", body = AccessCheck), CatalogProblems),
 )]
 pub(crate) async fn check(
     State(api): State<Arc<Api>>,
@@ -125,7 +122,7 @@ impl Parameters for AccessCheckParameters {
 /// them. Each node has its own list, which is reset when the node restarts.
 #[utoipa::path(
     get, path = "/v1/access/refused", tag = "access", operation_id = "list_refused",
-    responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), ShowProblems),
+    responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), CatalogProblems),
 )]
 pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
     let listed = api.authenticator.transport.rejections.list().into_iter();
@@ -148,7 +145,7 @@ pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
 /// sent this request within one hour, the owner of any member can create a new administrator with `POST /v1/tokens`.
 #[utoipa::path(
     post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
-    responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ChangeProblems),
+    responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ControlProblems),
 )]
 pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api

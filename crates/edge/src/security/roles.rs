@@ -9,21 +9,19 @@ use axum::response::Response;
 use client::wire::{AccessChanged, Code, RoleList, RoleRecord, RoleRequest};
 use machine::{Access, BUILT_IN, ChangeAccess, Feature, Grant, Holder};
 
-use super::access::{ChangeProblems, change};
+use super::access::change;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
-
 /// List roles
 #[utoipa::path(
     get, path = "/v1/roles", tag = "access", operation_id = "list_roles",
-    responses((status = 200, description = "The roles, with their grants and holders.", body = RoleList), ListProblems),
+    responses((status = 200, description = "The roles, with their grants and holders.", body = RoleList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -53,9 +51,8 @@ fn show(access: &Access, name: &str) -> RoleRecord {
 /// with `*` matches all names with that prefix.
 #[utoipa::path(
     put, path = "/v1/roles/{role}", tag = "access", operation_id = "set_role",
-    params(("role" = String, Path, description = "The role's name.", example = "clerk")),
     request_body(content = RoleRequest, description = "The role's grants.", example = json!({"grants": ["send ledger transfer", "follow ledger.*"]})),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn set(
     State(api): State<Arc<Api>>,
@@ -85,8 +82,7 @@ pub(crate) async fn set(
 /// All holders of the role lose its grants.
 #[utoipa::path(
     delete, path = "/v1/roles/{role}", tag = "access", operation_id = "remove_role",
-    params(("role" = String, Path, description = "The role's name.", example = "clerk")),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn remove(
     State(api): State<Arc<Api>>,
@@ -102,11 +98,7 @@ pub(crate) async fn remove(
 /// Assign a role to a principal or group
 #[utoipa::path(
     put, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "give_role",
-    params(
-        ("role" = String, Path, description = "The role's name.", example = "clerk"),
-        ("holder" = String, Path, description = "A principal, or `group:NAME`.", example = "ada"),
-    ),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn grant(
     State(api): State<Arc<Api>>,
@@ -123,11 +115,7 @@ pub(crate) async fn grant(
 /// Revoke a role from a principal or group
 #[utoipa::path(
     delete, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "take_role",
-    params(
-        ("role" = String, Path, description = "The role's name.", example = "clerk"),
-        ("holder" = String, Path, description = "A principal, or `group:NAME`.", example = "ada"),
-    ),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn revoke(
     State(api): State<Arc<Api>>,

@@ -5,26 +5,23 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use client::wire::{CertificateRecord, Code, PlaintextClient, Planned, TlsInfo, TlsRequest};
+use client::wire::{CertificateRecord, PlaintextClient, Planned, TlsInfo, TlsRequest};
 use credentials::Certificate;
 use machine::{Body, Digest, PlanSecurity, Security};
 
-use super::access::ChangeProblems;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
-
-problems!(ShowProblems: ANY, &[Code::Unavailable]);
 
 /// Get the TLS settings
 ///
 /// Returns the cluster's TLS settings, and this node's certificate and trusted certificate authorities.
 #[utoipa::path(
     get, path = "/v1/tls", tag = "access", operation_id = "show_tls",
-    responses((status = 200, description = "The settings and the node's certificate.", body = TlsInfo), ShowProblems),
+    responses((status = 200, description = "The settings and the node's certificate.", body = TlsInfo), CatalogProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -67,7 +64,7 @@ fn record(certificate: &Certificate) -> CertificateRecord {
 #[utoipa::path(
     post, path = "/v1/tls", tag = "access", operation_id = "plan_tls",
     request_body(content = TlsRequest, description = "The setting to change.", example = json!({"only": true})),
-    responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
+    responses((status = 200, description = "The change's id.", body = Planned), ControlProblems),
 )]
 pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     media::check_media(request.headers(), Media::Json)?;

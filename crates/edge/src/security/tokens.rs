@@ -9,23 +9,21 @@ use client::wire::{AccessChanged, Code, TokenList, TokenMade, TokenRecord, Token
 use credentials::{TokenText, scram};
 use machine::{Body, ChangeAccess, Digest, ScramKeys, TimeMs, TokenId};
 
-use super::access::{ChangeProblems, change};
+use super::access::change;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
-
 /// List tokens
 ///
 /// Returns metadata only, because the cluster stores just a hash of each token.
 #[utoipa::path(
     get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
-    responses((status = 200, description = "The tokens, sorted by principal.", body = TokenList), ListProblems),
+    responses((status = 200, description = "The tokens, sorted by principal.", body = TokenList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -46,7 +44,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
 #[utoipa::path(
     post, path = "/v1/tokens", tag = "access", operation_id = "make_token",
     request_body(content = TokenRequest, description = "The token's principal, roles and expiry time.", example = json!({"principal": "ada", "roles": ["client"]})),
-    responses((status = 200, description = "The token.", body = TokenMade), ChangeProblems),
+    responses((status = 200, description = "The token.", body = TokenMade), ControlProblems),
 )]
 pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
@@ -82,7 +80,7 @@ pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Res
 #[utoipa::path(
     delete, path = "/v1/tokens/{token}", tag = "access", operation_id = "revoke_token",
     params(("token" = String, Path, description = "The token's id, as listed by `GET /v1/tokens`.", example = "0123456789abcdef")),
-    responses((status = 200, description = "The log entry that revoked the token.", body = AccessChanged), ChangeProblems),
+    responses((status = 200, description = "The log entry that revoked the token.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn revoke(
     State(api): State<Arc<Api>>,

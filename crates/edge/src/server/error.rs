@@ -2,10 +2,7 @@
 
 use std::io;
 
-use client::wire::Problem;
-use client::wire::frames::FrameError;
-
-use client::wire::frames::{ErrorAnswer, FromServer};
+use client::wire::frames::{ErrorAnswer, FrameError, FromServer};
 
 use crate::codes::ApiError;
 
@@ -19,20 +16,14 @@ pub(crate) enum ConnectionError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// The server rejected the client, for example for its credentials or a limit.
-    #[error("{}", .0.detail)]
-    Rejected(Box<Problem>),
+    #[error(transparent)]
+    Rejected(#[from] ApiError),
     /// The server gave up waiting for the named step.
     #[error("timed out waiting for {0}")]
     TimedOut(&'static str),
     /// A peer did not follow the protocol.
     #[error("{0}")]
     Protocol(String),
-}
-
-impl From<ApiError> for ConnectionError {
-    fn from(error: ApiError) -> Self {
-        ConnectionError::Rejected(error.0)
-    }
 }
 
 /// The correlation id of frames that apply to the whole connection.

@@ -285,7 +285,7 @@ impl Api {
                     let left = deadline - self.environment.clock.now();
                     let _ = timeout(&self.environment, left, self.cluster.leader_known(None)).await;
                 }
-                Ok(Err(error)) => return Err(codes::from_read_error(&error)),
+                Ok(Err(error)) => return Err(error.into()),
                 Err(_) => {
                     let waited = self.limits.request_time_max.as_secs();
                     return Err(ApiError::new(

@@ -14,13 +14,12 @@ use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, RemoveConsume
 use super::service;
 use crate::codes::ApiError;
 use crate::http::consistency;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery};
 use crate::http::json::parse;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 
-problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(
     CommitProblems: WRITE,
@@ -43,7 +42,7 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
 #[utoipa::path(
     get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
     params(ConsistencyParameter),
-    responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), ListProblems),
+    responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), BarrierProblems),
 )]
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
@@ -67,11 +66,7 @@ pub(crate) async fn list(
 /// Show a consumer
 #[utoipa::path(
     get, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "show_consumer",
-    params(
-        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
-        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
-        ConsistencyParameter,
-    ),
+    params(ConsistencyParameter),
     responses((status = 200, description = "The consumer's offset and lag.", body = ConsumerRecord), ShowProblems),
 )]
 pub(crate) async fn show(
@@ -92,10 +87,6 @@ pub(crate) async fn show(
 /// `expected`, the commit succeeds only if the consumer is at that offset. The first commit creates the consumer.
 #[utoipa::path(
     put, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "commit_consumer",
-    params(
-        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
-        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
-    ),
     request_body(content = CommitRequest, example = json!({"offset": 0})),
     responses((status = 200, description = "The offset was committed.", body = ConsumerCommitted), CommitProblems),
 )]
@@ -131,10 +122,6 @@ pub(crate) async fn commit(
 /// breaking change and gives a reason.
 #[utoipa::path(
     put, path = "/v1/streams/{stream}/consumers/{name}/event-version", tag = "streams", operation_id = "pin_consumer",
-    params(
-        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
-        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
-    ),
     request_body(content = PinRequest, example = json!({"event_version": 1})),
     responses((status = 200, description = "The consumer is pinned.", body = ConsumerPinned), PinProblems),
 )]
@@ -162,10 +149,6 @@ pub(crate) async fn pin(
 /// Remove a consumer
 #[utoipa::path(
     delete, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "remove_consumer",
-    params(
-        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
-        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
-    ),
     responses((status = 200, description = "The consumer was removed.", body = ConsumerRemoved), RemoveProblems),
 )]
 pub(crate) async fn remove(

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use client::wire::{EventRecord, heartbeat};
 use environment::timeout;
 use futures::FutureExt;
-use machine::{Event, EventPage, Offset};
+use machine::{Event, EventPage, Offset, ReadError};
 
-use crate::http::feed::{Feed, FeedFormat};
+use crate::http::feed::{Feed, FeedError, FeedFormat, Woken};
 use crate::limits::{CATALOG_TIME_MAX, EVENT_BATCHES_BYTES, EVENT_PAGE_BYTES, FOLLOW_PAUSE};
 use crate::service::Api;
 
@@ -38,29 +38,22 @@ pub(crate) struct Batches {
     pub span: Span,
 }
 
-/// The event that ended a wait for new events.
-pub(crate) enum Woken {
-    Grown,
-    Heartbeat,
-    Stopped,
-}
-
 impl Feed for Records {
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         loop {
             if self.span.is_sent() {
                 return Ok(None);
             }
             let page = match self.page.take() {
                 Some(page) => page,
-                None => self.span.events(EVENT_PAGE_BYTES).await?,
+                None => self.span.next_page().await?,
             };
             let bytes = self.encode(page.events)?;
             if !bytes.is_empty() {
                 return Ok(Some(bytes));
             }
             match self.span.wait().await {
-                Woken::Grown => {}
+                Woken::Updated => {}
                 Woken::Stopped => return Ok(None),
                 Woken::Heartbeat => {
                     self.span.check().await?;
@@ -72,7 +65,7 @@ impl Feed for Records {
 }
 
 impl Records {
-    fn encode(&mut self, events: Vec<Event>) -> Result<Bytes, String> {
+    fn encode(&mut self, events: Vec<Event>) -> Result<Bytes, FeedError> {
         let mut out = Vec::new();
         for event in events {
             if self.span.left == 0 || self.span.end.is_some_and(|end| event.offset >= end) {
@@ -87,16 +80,14 @@ impl Records {
                 value: event.value,
                 version: event.version,
             };
-            self.form
-                .put(record.offset, &record, &mut out)
-                .map_err(|error| error.to_string())?;
+            self.form.put(record.offset, &record, &mut out)?;
         }
         Ok(out.into())
     }
 }
 
 impl Feed for Batches {
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         let span = &mut self.span;
         loop {
             if span.is_sent() {
@@ -104,18 +95,17 @@ impl Feed for Batches {
             }
             let limit = Offset(span.next.0.saturating_add(span.left));
             let range = span.next..span.end.map_or(limit, |end| end.min(limit));
-            let page = span
-                .api
-                .cluster
-                .event_batches(span.stream.clone(), range, EVENT_BATCHES_BYTES);
-            let page = page.await.map_err(|error| error.to_string())?;
+            let cluster = &span.api.cluster;
+            let page = cluster
+                .event_batches(span.stream.clone(), range, EVENT_BATCHES_BYTES)
+                .await?;
             if !page.batches.is_empty() {
                 span.left -= page.next.0.saturating_sub(span.next.0).min(span.left);
                 span.next = page.next;
                 return Ok(Some(page.batches));
             }
             match span.wait().await {
-                Woken::Grown => {}
+                Woken::Updated => {}
                 Woken::Stopped => return Ok(None),
                 Woken::Heartbeat => {
                     span.check().await?;
@@ -132,17 +122,18 @@ impl Span {
         self.left == 0 || self.end.is_some_and(|end| self.next >= end)
     }
 
-    async fn events(&self, bytes_max: usize) -> Result<EventPage, String> {
+    async fn next_page(&self) -> Result<EventPage, ReadError> {
         let cluster = &self.api.cluster;
-        let page = cluster.events(self.stream.clone(), self.next, bytes_max, self.version);
-        page.await.map_err(|error| error.to_string())
+        cluster
+            .events(self.stream.clone(), self.next, EVENT_PAGE_BYTES, self.version)
+            .await
     }
 
     /// Fails if the stream ends before the next offset, so that a follower does not wait while events at lower offsets
     /// are appended. The client gets the specific error when it reconnects.
-    async fn check(&self) -> Result<(), String> {
+    async fn check(&self) -> Result<(), FeedError> {
         match ends_before(&self.api, &self.stream, self.next).await {
-            Some(end) => Err(format!("the stream ends at {end}, before {}", self.next)),
+            Some(end) => Err(FeedError::PastEnd { end, next: self.next }),
             None => Ok(()),
         }
     }
@@ -170,7 +161,7 @@ impl Span {
         let handed_over = self.api.cluster.handed_over().fuse();
         futures::pin_mut!(grown, heartbeat, stopped, handed_over);
         futures::select_biased! {
-            () = grown => Woken::Grown,
+            () = grown => Woken::Updated,
             () = stopped => Woken::Stopped,
             () = handed_over => Woken::Stopped,
             () = heartbeat => Woken::Heartbeat,

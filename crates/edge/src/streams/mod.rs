@@ -17,7 +17,7 @@ use client::wire::{
 use machine::{Body, Offset, TrimStreams};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed::{self, FeedFormat, last_event_id};
 use crate::http::json::parse;
@@ -30,15 +30,13 @@ impl Parameters for EventsParameters {
     const NUMBERS: &'static [&'static str] = &["from", "limit"];
 }
 
-problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
-
 /// List streams
 ///
 /// Returns the streams that any retained application version emits, with their start and end offsets.
 #[utoipa::path(
     get, path = "/v1/streams", tag = "streams", operation_id = "list_streams",
     params(ConsistencyParameter),
-    responses((status = 200, description = "The streams, sorted by name.", body = StreamList), ListProblems),
+    responses((status = 200, description = "The streams, sorted by name.", body = StreamList), BarrierProblems),
 )]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
@@ -79,7 +77,6 @@ problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
 #[utoipa::path(
     get, path = "/v1/streams/{stream}", tag = "streams", operation_id = "read_stream",
     params(
-        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
         EventsParameters,
         ("Last-Event-ID" = Option<u64>, Header, description = "The offset of the last event that the client received."),
     ),
@@ -153,7 +150,6 @@ pub(super) async fn read(
 /// Permanently removes the events before an offset, on every node.
 #[utoipa::path(
     post, path = "/v1/streams/{stream}/trim", tag = "streams", operation_id = "trim_stream",
-    params(("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers")),
     request_body(content = TrimRequest, example = json!({"before": 0})),
     responses((status = 200, description = "The stream now starts at or after that offset.", body = StreamTrimmed), TrimProblems),
 )]

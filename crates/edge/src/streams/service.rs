@@ -4,7 +4,7 @@ use client::wire::{Code, EventsParameters};
 use machine::{Consistency, Consumer, EventPage, Offset, ReadError};
 
 use super::events::ends_before;
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::service::Api;
 
 /// Returns the event version that the reader requested, or that its consumer is pinned to.
@@ -45,7 +45,7 @@ pub(super) async fn first_page(
 ) -> Result<(Offset, EventPage), ApiError> {
     let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
     if let Some(from) = resume_at.or(parameters.from).map(Offset) {
-        let page = page(from).await.map_err(|error| codes::from_read_error(&error))?;
+        let page = page(from).await?;
         return match ends_before(api, stream, from).await {
             Some(end) => Err(past_end(stream, from, end)),
             None => Ok((from, page)),
@@ -55,7 +55,7 @@ pub(super) async fn first_page(
         // A stale offset would redeliver events that the consumer has already committed.
         api.read_barrier(Consistency::Linearizable).await?;
         let from = find_consumer(api, stream, name)?.offset;
-        let page = page(from).await.map_err(|error| from_read_error(&error, name, from))?;
+        let page = page(from).await.map_err(|error| from_read_error(error, name, from))?;
         return Ok((from, page));
     }
     let mut from = Offset(0);
@@ -64,7 +64,7 @@ pub(super) async fn first_page(
             Ok(page) => return Ok((from, page)),
             // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
             Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
-            Err(error) => return Err(codes::from_read_error(&error)),
+            Err(error) => return Err(error.into()),
         }
     }
 }
@@ -83,7 +83,7 @@ pub(super) fn find_consumer(api: &Api, stream: &str, name: &str) -> Result<Consu
         return Ok(consumer);
     }
     if !api.cluster.streams().contains_key(stream) {
-        return Err(codes::from_read_error(&ReadError::UnknownStream(stream.to_owned())));
+        return Err(ReadError::UnknownStream(stream.to_owned()).into());
     }
     Err(ApiError::new(
         Code::UnknownConsumer,
@@ -95,9 +95,9 @@ pub(super) fn find_consumer(api: &Api, stream: &str, name: &str) -> Result<Consu
 }
 
 /// Converts the failure to read a stream from a consumer's offset.
-fn from_read_error(error: &ReadError, name: &str, position: Offset) -> ApiError {
-    let ReadError::EventsTrimmed { stream, start } = error else {
-        return codes::from_read_error(error);
+fn from_read_error(error: ReadError, name: &str, position: Offset) -> ApiError {
+    let ReadError::EventsTrimmed { stream, start } = &error else {
+        return error.into();
     };
     let missed = start.0.saturating_sub(position.0);
     let detail = format!(

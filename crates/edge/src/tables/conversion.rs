@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use client::wire::{Code, ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
+use client::wire::{ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
 use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, Unconverted};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{WRITE, problems};
+use crate::http::error_sets::ControlProblems;
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
-
-problems!(Problems: WRITE, &[Code::ChangeRefused]);
 
 /// Pause, resume or throttle row conversion
 ///
@@ -23,9 +21,8 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
 /// the conversion, or sets its rate limit. `GET /v1/apps/{app}` shows the progress.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/conversion", tag = "applications", operation_id = "steer_conversion",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     request_body(content = ConversionRequest, description = "The settings to change.", example = json!({"paused": true})),
-    responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), Problems),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), ControlProblems),
 )]
 pub(crate) async fn control(
     State(api): State<Arc<Api>>,

@@ -40,8 +40,6 @@ impl Parameters for IndexRowsParameters {
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/indexes/{index}/rows", tag = "reads", operation_id = "scan_index",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
         ("index" = String, Path, description = "The index's name.", example = "owner"),
         IndexRowsParameters,
     ),

@@ -50,7 +50,6 @@ impl Parameters for ConsistencyParameter {
 /// Returns the tables of the active version.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     responses((status = 200, description = "The tables that the manifest declares.", body = TableList), ListProblems),
 )]
 pub(super) async fn list(
@@ -70,7 +69,7 @@ pub(super) async fn list(
                 application,
             }))
         }
-        None => Err(codes::from_read_error(&catalog.inactive_read_error(&application))),
+        None => Err(catalog.inactive_read_error(&application).into()),
     }
 }
 
@@ -80,8 +79,6 @@ pub(super) async fn list(
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows/{key}", tag = "reads", operation_id = "get_row",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
         ("key" = String, Path, description = "The key.", example = "ada"),
         ConsistencyParameter,
     ),
@@ -111,11 +108,7 @@ pub(crate) fn row_path(uri: &Uri) -> (String, String, Bytes) {
 /// writes.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows", tag = "reads", operation_id = "scan_rows",
-    params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
-        RowsParameters,
-    ),
+    params(RowsParameters),
     responses((status = 200, description = "The page.", body = Rows), RowsProblems),
 )]
 pub(super) async fn rows(
@@ -134,11 +127,7 @@ pub(super) async fn rows(
 /// with the same `cursor` and with `until` set to the first response's `next`. Identical rows produce the same digest.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/digest", tag = "reads", operation_id = "range_digest",
-    params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
-        RangeParameters,
-    ),
+    params(RangeParameters),
     responses((status = 200, description = "The digest of the range.", body = RangeDigest), RowsProblems),
 )]
 pub(super) async fn digest(

@@ -18,10 +18,10 @@ use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::feed::{Feed, FeedFormat};
+use crate::http::feed::{Feed, FeedError, FeedFormat, Woken};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
 use crate::service::Api;
-use crate::streams::events::{self, Span, Woken};
+use crate::streams::events::{self, Span};
 use crate::tables;
 
 problems!(FollowProblems: READ, &[
@@ -47,8 +47,6 @@ impl Parameters for RowChangesParameters {
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/changes", tag = "reads", operation_id = "follow_table",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
         RowChangesParameters,
         ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that the client received."),
     ),
@@ -77,7 +75,7 @@ pub(crate) async fn follow(
             let cursor = cursor.parse::<FeedCursor>();
             let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
             if cursor.is_foreign(api.cluster.catalog().history()) {
-                return Err(codes::from_read_error(&ReadError::ChangesTrimmed { table }));
+                return Err(ReadError::ChangesTrimmed { table }.into());
             }
             cursor.position
         }
@@ -126,10 +124,6 @@ pub(crate) async fn follow(
 /// row write then also writes an event.
 #[utoipa::path(
     put, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_on",
-    params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
-    ),
     responses((status = 200, description = "The log entry that enabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(crate) async fn switch_on(
@@ -145,10 +139,6 @@ pub(crate) async fn switch_on(
 /// If the feed is enabled again, its readers must start over with the rows.
 #[utoipa::path(
     delete, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_off",
-    params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
-        ("table" = String, Path, description = "The table's name.", example = "accounts"),
-    ),
     responses((status = 200, description = "The log entry that disabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(crate) async fn switch_off(
@@ -191,10 +181,10 @@ struct TableFeed {
 }
 
 impl Feed for TableFeed {
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         let api = self.span.api.clone();
         let (started, heartbeat) = (api.environment.clock.now(), api.limits.heartbeat);
-        let into_detail = |error: ApiError| error.0.detail.clone();
+
         loop {
             if !self.ready.is_empty() {
                 return Ok(Some(std::mem::take(&mut self.ready).into()));
@@ -203,19 +193,23 @@ impl Feed for TableFeed {
                 return Ok(None);
             }
             let before = self.position.clone();
-            self.read_next().await.map_err(into_detail)?;
+            self.read_next().await?;
             let is_quiet = self.ready.is_empty() && self.position == before;
-            let woken = if is_quiet { self.span.wait().await } else { Woken::Grown };
+            let woken = if is_quiet {
+                self.span.wait().await
+            } else {
+                Woken::Updated
+            };
             // Changes to rows outside the prefix can wake the reader continuously, and must not suppress the heartbeat.
             let waited = api.environment.clock.now() - started;
             match woken {
                 Woken::Stopped => return Ok(None),
-                Woken::Grown if !self.ready.is_empty() || waited < heartbeat => {}
-                Woken::Grown | Woken::Heartbeat if is_quiet => {
-                    self.check_position().await.map_err(into_detail)?;
-                    return self.heartbeat().map(Some).map_err(into_detail);
+                Woken::Updated if !self.ready.is_empty() || waited < heartbeat => {}
+                Woken::Updated | Woken::Heartbeat if is_quiet => {
+                    self.check_position().await?;
+                    return Ok(Some(self.heartbeat()?));
                 }
-                Woken::Grown | Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
+                Woken::Updated | Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
             }
         }
     }
@@ -264,9 +258,10 @@ impl TableFeed {
             FeedPosition::Begin | FeedPosition::Entry(_) => return Ok(()),
         };
         match events::ends_before(&self.span.api, &self.span.stream, next).await {
-            Some(_) => Err(codes::from_read_error(&ReadError::ChangesTrimmed {
+            Some(_) => Err(ReadError::ChangesTrimmed {
                 table: self.table.clone(),
-            })),
+            }
+            .into()),
             None => Ok(()),
         }
     }
@@ -290,7 +285,7 @@ impl TableFeed {
             bytes_max: EVENT_PAGE_BYTES,
         };
         let page = self.span.api.cluster.changes(wanted).await;
-        page.map_err(|error| codes::from_read_error(&error))
+        page.map_err(ApiError::from)
     }
 
     /// Reads a page of rows into `ready`.

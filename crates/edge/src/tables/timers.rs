@@ -41,7 +41,7 @@ impl Parameters for TimersParameters {
 /// `at_ms`, `command` and `payload`, and `version` unless the payload version is 1.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/timers", tag = "applications", operation_id = "list_timers",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
+    params(TimersParameters),
     responses((status = 200, description = "One page of timers.", body = Rows), Problems),
 )]
 pub(crate) async fn list(
@@ -59,7 +59,7 @@ pub(crate) async fn list(
 /// 3 the list is empty.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/timers/failed", tag = "applications", operation_id = "list_failed_timers",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
+    params(TimersParameters),
     responses((status = 200, description = "One page of failed timers.", body = Rows), Problems),
 )]
 pub(crate) async fn list_failed(
@@ -76,7 +76,6 @@ pub(crate) async fn list_failed(
 /// `not_found`. Requires level 3.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/timers/failed/retry", tag = "applications", operation_id = "retry_failed_timers",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     request_body(content = TimerKeys, description = "Up to 64 timer keys.", example = json!({"keys": ["dunning/ada"]})),
     responses((status = 200, description = "The entry that rescheduled them.", body = TimersResolved), ResolveProblems),
 )]
@@ -94,7 +93,6 @@ pub(crate) async fn retry(
 /// response is `not_found`. Requires level 3.
 #[utoipa::path(
     post, path = "/v1/apps/{app}/timers/failed/cancel", tag = "applications", operation_id = "cancel_failed_timers",
-    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
     request_body(content = TimerKeys, description = "Up to 64 timer keys.", example = json!({"keys": ["dunning/ada"]})),
     responses((status = 200, description = "The entry that deleted them.", body = TimersResolved), ResolveProblems),
 )]

@@ -71,6 +71,14 @@ impl fmt::Display for Endpoint {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error(transparent)]
+    Request(#[from] client::Error),
+    #[error("the collector responded with status {0}")]
+    Status(u16),
+}
+
 /// Sends traces to a collector. Traces that the collector does not accept are dropped and counted, so a command never
 /// waits for the export.
 pub(super) struct Exporter {
@@ -135,23 +143,27 @@ impl Exporter {
     }
 
     /// Sends one export request. On partial success, returns the number of rejected spans and the reason.
-    async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, String> {
+    async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, ExportError> {
         let request =
             HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
-        let response = http.send_to(&self.endpoint.address, &request).await;
-        let response = response.map_err(|error| error.to_string())?;
+        let response = http.send_to(&self.endpoint.address, &request).await?;
         match response.status {
             200..=299 => Ok(otlp::parse_partial_success(&response.body)),
-            status => Err(format!("the collector responded with status {status}")),
+            status => Err(ExportError::Status(status)),
         }
     }
 
-    fn record_result(&self, metrics: &EdgeMetrics, batch: &[Arc<Trace>], sent: Result<Option<(u64, String)>, String>) {
+    fn record_result(
+        &self,
+        metrics: &EdgeMetrics,
+        batch: &[Arc<Trace>],
+        sent: Result<Option<(u64, String)>, ExportError>,
+    ) {
         let spans = batch.iter().map(|trace| otlp::span_count(trace)).sum::<u64>();
         let (dropped, reason) = match sent {
             Ok(None) => (0, String::new()),
             Ok(Some((refused, reason))) => (refused.min(spans), reason),
-            Err(reason) => (spans, reason),
+            Err(error) => (spans, error.to_string()),
         };
         metrics.spans_exported.add(spans - dropped);
         metrics.spans_dropped.add(dropped);

@@ -4,10 +4,9 @@ use axum::Json;
 use client::wire::{Code, ErrorInfo, ErrorList};
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{ANY, AnyProblems, problems};
 use crate::http::extract::UrlPath;
 
-problems!(ListProblems: ANY);
 problems!(ShowProblems: ANY, &[Code::NotFound]);
 
 /// List error codes
@@ -15,7 +14,7 @@ problems!(ShowProblems: ANY, &[Code::NotFound]);
 /// Returns the meaning, the recommended action and the retry rule of each code.
 #[utoipa::path(
     get, path = "/v1/errors", tag = "about", operation_id = "list_errors",
-    responses((status = 200, description = "The errors, ordered by number.", body = ErrorList), ListProblems),
+    responses((status = 200, description = "The errors, ordered by number.", body = ErrorList), AnyProblems),
 )]
 pub(crate) async fn list() -> Json<ErrorList> {
     Json(ErrorList {

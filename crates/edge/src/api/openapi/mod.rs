@@ -15,10 +15,8 @@ use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{InfoBuilder, LicenseBuilder};
 
 use super::routes::{Described, TABLE};
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::AnyProblems;
 use crate::security::route_permission::RoutePermission;
-
-problems!(Problems: ANY);
 
 /// The tags and their descriptions, in the order in which a new user needs them.
 const TAGS: [(&str, &str); 11] = [
@@ -60,6 +58,20 @@ const TAGS: [(&str, &str); 11] = [
     ),
 ];
 
+/// The name, description and example of each path parameter that several operations share. An operation declares
+/// only its other path parameters, or one that it describes differently.
+const PATH_PARAMETERS: [(&str, &str, &str); 9] = [
+    ("app", "The application's name.", "ledger"),
+    ("collection", "The collection.", "books"),
+    ("holder", "A principal, or `group:NAME`.", "ada"),
+    ("id", "The document's id.", "dune"),
+    ("name", "The consumer's name.", "audit"),
+    ("role", "The role's name.", "clerk"),
+    ("stream", "The stream's name.", "ledger.transfers"),
+    ("table", "The table's name.", "accounts"),
+    ("topic", "The topic's name.", "orders"),
+];
+
 const ABOUT: &str = "The API for commands, reads, streams and changes in a Seachange cluster. Any node accepts any request, and a \
      node that is not the leader forwards writes to the leader. Errors are problem details (RFC 9457) with a stable \
      `code`; `GET /v1/errors` describes each code. The examples use the sample application `ledger`: `seachange app \
@@ -88,12 +100,36 @@ pub(crate) fn text() -> Bytes {
     static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
         // Serialization cannot fail for strings, numbers and maps, and a test verifies the output.
         let mut value = serde_json::to_value(document()).unwrap_or_default();
+        add_path_parameters(&mut value);
         fixups::fix_document(&mut value);
         strip_doc_links(&mut value);
         add_security_schemes(&mut value);
         serde_json::to_vec(&value).unwrap_or_default().into()
     });
     TEXT.clone()
+}
+
+/// Adds the shared path parameters that an operation does not declare itself, in the order of the path.
+fn add_path_parameters(document: &mut Value) {
+    for (method, path, _) in TABLE {
+        let names = path
+            .split('/')
+            .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+        for (position, name) in names.enumerate() {
+            let declared = &mut document["paths"][path][method]["parameters"];
+            let mut parameters = declared.as_array().cloned().unwrap_or_default();
+            if let Some((_, description, example)) = PATH_PARAMETERS.iter().find(|(shared, ..)| *shared == name)
+                && parameters.iter().all(|parameter| parameter["name"] != name)
+            {
+                let parameter = json!({
+                    "name": name, "in": "path", "description": description, "required": true,
+                    "schema": {"type": "string"}, "example": example,
+                });
+                parameters.insert(position.min(parameters.len()), parameter);
+                *declared = parameters.into();
+            }
+        }
+    }
 }
 
 /// Adds the security scheme, and marks the routes that need no credentials.
@@ -128,7 +164,7 @@ fn strip_doc_links(value: &mut Value) {
 /// Returns an OpenAPI 3.1 document that is generated from the handlers.
 #[utoipa::path(
     get, path = "/v1/openapi.json", tag = "about", operation_id = "openapi",
-    responses((status = 200, description = "The OpenAPI document.", body = Object), Problems),
+    responses((status = 200, description = "The OpenAPI document.", body = Object), AnyProblems),
 )]
 pub(crate) async fn show() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text()).into_response()

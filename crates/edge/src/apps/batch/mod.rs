@@ -45,7 +45,6 @@ problems!(BatchProblems: WRITE, &[Code::UnknownApplication]);
 #[utoipa::path(
     post, path = "/v1/apps/{app}/commands", tag = "commands", operation_id = "submit_batch",
     params(
-        ("app" = String, Path, description = "The application's name.", example = "ledger"),
         ("Seachange-Session" = Option<u64>, Header, description = "The session that the commands belong to."),
         ("Seachange-Sequence" = Option<u64>, Header, description = "The sequence number of the first command."),
     ),

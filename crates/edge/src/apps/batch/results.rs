@@ -36,23 +36,22 @@ impl ResultStream {
     /// Starts the response when the first outcome is known. Returns an error if the batch failed before producing any
     /// result.
     pub async fn response(mut self) -> Result<Response, ApiError> {
-        let first = match poll_fn(|context| self.poll_chunk(context)).await {
-            Some(first) => first?,
-            None => {
-                return Err(ApiError::new(
-                    Code::Internal,
-                    "the batch ended without a result: please report this bug",
-                ));
-            }
+        let missing = || {
+            ApiError::new(
+                Code::Internal,
+                "the batch ended without a result: please report this bug",
+            )
         };
+        let first = poll_fn(|context| self.poll_chunk(context))
+            .await
+            .ok_or_else(missing)??;
         let rest = stream::unfold(self, |mut results| async move {
             let chunk = poll_fn(|context| results.poll_chunk(context)).await?;
             Some((chunk, results))
         });
         let first = stream::once(async { Ok(first) });
-        let chunks = futures::StreamExt::chain(first, rest);
         // An error response is possible only before the first result. A later error aborts the connection.
-        let chunks = futures::TryStreamExt::map_err(chunks, |error: ApiError| error.0.detail);
+        let chunks = futures::StreamExt::chain(first, rest);
         let headers = [
             (header::CONTENT_TYPE, BATCH_MEDIA_TYPE),
             (header::CACHE_CONTROL, "no-store"),

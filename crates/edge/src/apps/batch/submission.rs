@@ -243,7 +243,7 @@ impl Submission {
 }
 
 fn unknown(reason: String) -> ApiError {
-    codes::from_submit_error(&SubmitError::OutcomeUnknown(reason))
+    SubmitError::OutcomeUnknown(reason).into()
 }
 
 fn blocked_by_unknown_outcome() -> ApiError {
@@ -264,7 +264,7 @@ fn read_reply(result: Result<Reply, SubmitError>) -> CommandResult {
             | SubmitError::TooLarge(_)
             | SubmitError::DiskFull(_)
             | SubmitError::Unavailable(_)),
-        ) => return CommandResult::Rejected(codes::from_submit_error(&error)),
+        ) => return CommandResult::Rejected(error.into()),
     };
     let completed = |outcome, reply_bytes: Bytes| BatchAnswer {
         line: 0,

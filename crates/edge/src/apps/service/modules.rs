@@ -36,7 +36,7 @@ impl Operation for Module {
 pub(crate) async fn admit_module(api: &Api) -> Result<impl Sized + use<'_>, ApiError> {
     let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
         let detail = "too many module uploads are in progress".to_owned();
-        return Err(codes::from_submit_error(&SubmitError::Overloaded(detail)));
+        return Err(SubmitError::Overloaded(detail).into());
     };
     Ok(permit)
 }

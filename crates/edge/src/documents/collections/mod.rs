@@ -29,7 +29,7 @@ use self::service::Changed;
 use super::preconditions;
 use crate::blobs::CHUNKS_TABLE;
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, WRITE, problems};
+use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::json::parse;
 use crate::http::media::{self, Media};
@@ -43,7 +43,6 @@ pub(crate) const HISTORY: &str = "history";
 /// The application's internal tables, which are not collections.
 const INTERNAL_TABLES: [&str; 2] = [HISTORY, CHUNKS_TABLE];
 
-problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownTable, Code::Unavailable]);
 problems!(ChangeProblems: WRITE, &[
     Code::UnknownTable, Code::NotFound, Code::ManifestInvalid, Code::ChangeRefused, Code::DocumentInvalid, Code::ModuleInvalid,
@@ -54,7 +53,7 @@ problems!(ChangeProblems: WRITE, &[
 /// List collections
 #[utoipa::path(
     get, path = "/v1/collections", tag = "documents", operation_id = "list_collections",
-    responses((status = 200, description = "The collections, ordered by name.", body = CollectionList), ListProblems),
+    responses((status = 200, description = "The collections, ordered by name.", body = CollectionList), CatalogProblems),
 )]
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;

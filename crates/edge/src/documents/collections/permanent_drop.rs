@@ -122,7 +122,7 @@ async fn wait(api: &Api, context: &RequestContext, name: &str) -> bool {
             // Planning here only avoids waiting for the leader's next poll, so a failure needs no retry.
             has_planned = true;
             if let Err(error) = plan(api, context, &catalog, manifest).await {
-                tracing::debug!(error = %error.0.detail, "leaving the removal of a dropped collection to the leader");
+                tracing::debug!(%error, "leaving the removal of a dropped collection to the leader");
             }
         }
         api.environment.sleep(REROUTE_PAUSE).await;
@@ -132,10 +132,7 @@ async fn wait(api: &Api, context: &RequestContext, name: &str) -> bool {
 /// Plans the next step of the pending drops. Runs on the leader.
 pub(super) async fn finish_pending(api: &Api) -> Result<(), ApiError> {
     // A new leader may still be replaying its log.
-    api.cluster
-        .fresh()
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    api.cluster.fresh().await?;
     let catalog = api.cluster.catalog();
     let release = api.builtin()?.release(&catalog);
     if release.is_active(&catalog)

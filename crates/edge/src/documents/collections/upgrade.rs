@@ -48,7 +48,7 @@ async fn run(api: &Api, documents: &Documents) {
         match timeout(&api.environment, api.limits.request_time_max, propose(api, documents)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(error = %error.0.detail, "cannot upgrade the documents module; retrying")
+                tracing::warn!(%error, "cannot upgrade the documents module; retrying")
             }
             Err(_) => tracing::warn!("the upgrade of the documents module timed out; retrying"),
         }
@@ -61,7 +61,7 @@ async fn finish_drops(api: &Api) {
     }
     let finishing = permanent_drop::finish_pending(api);
     if let Ok(Err(error)) = timeout(&api.environment, api.limits.request_time_max, finishing).await {
-        tracing::debug!(error = %error.0.detail, "cannot complete the drop of a collection; retrying");
+        tracing::debug!(%error, "cannot complete the drop of a collection; retrying");
     }
 }
 
@@ -81,10 +81,7 @@ fn is_due(documents: &Documents, catalog: &Catalog) -> bool {
 /// Uploads the module and plans the change, unless current state shows that the upgrade is no longer due.
 async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
     // A new leader may still be replaying its log.
-    api.cluster
-        .fresh()
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    api.cluster.fresh().await?;
     if !is_due(documents, &api.cluster.catalog()) {
         return Ok(());
     }
@@ -120,7 +117,7 @@ pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result
 
 async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {
     let decision = api.cluster.propose(body).await;
-    if let Decision::Refused { code, reason } = decision.map_err(|error| codes::from_submit_error(&error))? {
+    if let Decision::Refused { code, reason } = decision? {
         return Err(codes::from_rejection(code, &reason));
     }
     Ok(())

@@ -22,7 +22,7 @@ use machine::{
 
 use super::remote::other_cluster;
 use crate::codes::{self, ApiError};
-use crate::http::error_sets::{ANY, READ, WRITE, problems};
+use crate::http::error_sets::{BarrierProblems, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::json::parse;
 use crate::http::media::Media;
@@ -32,7 +32,6 @@ use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed};
 use crate::service::Api;
 
-problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
 problems!(ClientStateProblems: READ);
 
@@ -47,7 +46,7 @@ impl Parameters for CarriedParameters {
 /// request from its own data instead.
 #[utoipa::path(
     get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
-    responses((status = 200, description = "The serving cluster.", body = HandoverRecord), ShowProblems),
+    responses((status = 200, description = "The serving cluster.", body = HandoverRecord), BarrierProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
     let index = api.read_barrier(Consistency::Linearizable).await?;
@@ -244,11 +243,7 @@ pub(crate) async fn client_state(
     let behind =
         cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
     api.read_barrier(Consistency::Linearizable).await?;
-    let client_state = api
-        .cluster
-        .client_state(behind)
-        .await
-        .map_err(|error| codes::from_read_error(&error))?;
+    let client_state = api.cluster.client_state(behind).await?;
     Ok((
         [(header::CONTENT_TYPE, "application/octet-stream")],
         client_state.to_bytes(),

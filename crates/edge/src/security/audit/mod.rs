@@ -14,7 +14,7 @@ use machine::{Body, Catalog, Decision, Feature, Requester, SubmitError};
 
 pub(crate) use self::entries::Operation;
 use super::route_permission::RequestTarget;
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::media::{self, Media};
 use crate::limits::{CATCH_UP_TIME_MAX, DOCUMENT_BODY_BYTES_MAX};
 use crate::routing::router;
@@ -77,7 +77,7 @@ impl Rejection<'_> {
                  its effect before you send it again",
             )),
             Err(SubmitError::NotLeader { .. }) => Err(api.router.no_leader()),
-            Err(error @ SubmitError::OutcomeUnknown(_)) => Err(codes::from_submit_error(&error)),
+            Err(error @ SubmitError::OutcomeUnknown(_)) => Err(error.into()),
             Err(error) => {
                 tracing::warn!(principal = principal.name(), %error, "cannot record a rejected request in the audit stream");
                 Ok(())

@@ -6,10 +6,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use client::wire::Code;
 
 use crate::codes::ApiError;
-use crate::http::error_sets::{ANY, problems};
+use crate::http::error_sets::{ANY, AnyProblems, problems};
 use crate::http::extract::UrlPath;
 
-problems!(Problems: ANY);
 problems!(FileProblems: ANY, &[Code::NotFound]);
 
 const PAGE: &str = include_str!("page.html");
@@ -24,7 +23,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 /// Redirects a browser that opens the node's address to `/v1/docs`.
 #[utoipa::path(
     get, path = "/", tag = "about", operation_id = "start",
-    responses((status = 307, description = "A redirect to /v1/docs."), Problems),
+    responses((status = 307, description = "A redirect to /v1/docs."), AnyProblems),
 )]
 pub(crate) async fn start() -> Redirect {
     Redirect::temporary("/v1/docs")
@@ -33,7 +32,7 @@ pub(crate) async fn start() -> Redirect {
 /// Show the interactive API reference
 #[utoipa::path(
     get, path = "/v1/docs", tag = "about", operation_id = "docs",
-    responses((status = 200, description = "The HTML page.", body = String, content_type = "text/html"), Problems),
+    responses((status = 200, description = "The HTML page.", body = String, content_type = "text/html"), AnyProblems),
 )]
 pub(crate) async fn page() -> Response {
     asset("text/html; charset=utf-8", PAGE)
