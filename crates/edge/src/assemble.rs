@@ -17,8 +17,8 @@ use crate::routing::router::Router;
 use crate::server::connection::ConnectionContext;
 use crate::server::listener::{self, EdgeHandle, Server};
 use crate::server::workers::Workers;
-use crate::service::Api;
 use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
+use crate::service::{Api, ApiState};
 use crate::telemetry::{ObserveOptions, Observer};
 
 /// The configuration of a node's client-facing servers.
@@ -63,23 +63,6 @@ impl Default for EdgeOptions {
             auth: AuthOptions::default(),
             allowed_hosts: Vec::new(),
         }
-    }
-}
-
-impl std::fmt::Debug for EdgeOptions {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter
-            .debug_struct("EdgeOptions")
-            .field("limits", &self.limits)
-            .field("module_check", &self.module_check.is_some())
-            .field("program_check", &self.program_check.is_some())
-            .field("linked", &self.linked)
-            .field("documents", &self.documents.is_some())
-            .field("binary", &self.binary)
-            .field("meter", &self.meter)
-            .field("auth", &self.auth)
-            .field("allowed_hosts", &self.allowed_hosts)
-            .finish_non_exhaustive()
     }
 }
 
@@ -141,7 +124,7 @@ impl Edge {
         let frames = Frames::new(server.clone(), cluster.clone(), router.clone(), authenticator.clone());
         let workers = Arc::new(Workers::new(environment));
         let linked = options.linked.iter();
-        let api = Arc::new(Api {
+        let api = Api(Arc::new(ApiState {
             environment: server.environment.clone(),
             cluster: cluster.clone(),
             router,
@@ -161,7 +144,7 @@ impl Edge {
             allowed_hosts: options.allowed_hosts,
             authenticator: authenticator.clone(),
             workers: workers.clone(),
-        });
+        }));
         collections::upgrade::start(&api);
         let context = ConnectionContext::new(server.clone(), routes(api), Arc::new(frames));
         listener::accept(&context, listener, None);

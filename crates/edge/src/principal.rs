@@ -13,7 +13,10 @@ pub(crate) const PRINCIPAL_HEADER: HeaderName = HeaderName::from_static("seachan
 pub(crate) fn principal_of(headers: &HeaderMap) -> Requester {
     let claimed = headers.get(PRINCIPAL_HEADER).and_then(|claimed| claimed.to_str().ok());
     let principal = claimed.and_then(decode_principal);
-    principal.unwrap_or_else(|| anonymous(String::new()))
+    principal.unwrap_or_else(|| Requester {
+        caller: None,
+        from: String::new(),
+    })
 }
 
 /// Encodes a principal in hexadecimal, for a header that only nodes read.
@@ -28,9 +31,4 @@ pub(crate) fn decode_principal(text: &str) -> Option<Requester> {
     });
     let bytes: Option<Vec<u8>> = digits.collect();
     Requester::from_bytes(&bytes?).ok()
-}
-
-/// Returns the anonymous principal.
-pub(crate) fn anonymous(from: String) -> Requester {
-    Requester { caller: None, from }
 }

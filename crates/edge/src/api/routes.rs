@@ -1,8 +1,6 @@
 //! The table of all HTTP routes. Each line registers a route, declares the permission that it requires, and adds it to
 //! the OpenAPI document. A handler without `#[utoipa::path]` does not compile here.
 
-use std::sync::Arc;
-
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Consistency, Problem};
@@ -37,7 +35,7 @@ macro_rules! routes {
         #[openapi(paths($($module::$handler),*), components(schemas(Problem, Consistency)))]
         pub(crate) struct Described;
 
-        fn table() -> axum::Router<Arc<Api>> {
+        fn table() -> axum::Router<Api> {
             axum::Router::new()$(.route($path, $method($module::$handler)))*
         }
 
@@ -167,7 +165,7 @@ routes! {
 }
 
 /// Builds the router, with its middleware and the fallbacks for unknown paths and methods.
-pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
+pub(crate) fn routes(api: Api) -> axum::Router {
     stateless()
         .route_layer(from_fn(headers::check))
         .route_layer(from_fn_with_state((api.clone(), TABLE), authorize::authorize_locally))
@@ -182,7 +180,7 @@ pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
         .with_state(api)
 }
 
-fn stateless() -> axum::Router<Arc<Api>> {
+fn stateless() -> axum::Router<Api> {
     table()
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)

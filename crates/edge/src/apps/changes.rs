@@ -1,9 +1,7 @@
 //! `GET|POST /v1/changes`, `GET /v1/changes/{id}`, `GET …/watch`, `POST …/approve|revert|finalize|confirm|abort`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -17,16 +15,13 @@ use machine::{
     RevertCause, Stage, Upgrade,
 };
 
-pub(crate) use super::service::step_named;
 use super::service::{self, StepChange, StepResponse};
 use super::{redact, rehearsal};
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::feed::{Feed, FeedError, FeedFormat, Woken, last_event_id};
-use crate::http::json::{parse, parse_optional};
-use crate::http::media::{self, Media};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
+use crate::limits::FOLLOW_PAUSE;
 use crate::members;
 use crate::principal::principal_of;
 use crate::service::{Api, Call, Now, Written};
@@ -44,7 +39,7 @@ problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::Chan
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
     responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, ApiError> {
+pub(crate) async fn list(api: Api, headers: HeaderMap) -> Result<Json<ChangeList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let (now, caller) = (api.now(), principal_of(&headers).caller);
     let changes = catalog
@@ -64,7 +59,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
     responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), CatalogProblems),
 )]
-pub(crate) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
+pub(crate) async fn list_all(api: Api, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let (now, caller) = (api.now(), principal_of(&headers).caller);
     let show = |(id, change): (&ChangeId, &Change)| {
@@ -102,7 +97,7 @@ fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
     responses((status = 200, description = "The change.", body = ChangeRecord), ShowProblems),
 )]
 pub(crate) async fn show(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(id): UrlPath<u64>,
     headers: HeaderMap,
 ) -> Result<Json<ChangeRecord>, ApiError> {
@@ -140,9 +135,8 @@ pub(crate) async fn show(
     })),
     responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
 )]
-pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Written<Planned>, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>, ApiError> {
+    let request = api.buffer_json(request, "a plan").await?;
     let input = service::parse_plan(&request.body)?;
     service::plan(&api, Call { input, request }).await
 }
@@ -162,14 +156,13 @@ pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     responses((status = 200, description = "The index of the log entry that applied the step.", body = StepResponse), StepProblems),
 )]
 pub(crate) async fn step(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((id, step)): UrlPath<(u64, String)>,
     request: Request,
 ) -> Result<Written<StepResponse>, ApiError> {
-    let step = step_named(&step)?;
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let requested: StepRequest = parse_optional(&request.body, "a step, {\"reason\"} or an empty body")?;
+    let step = service::step_named(&step)?;
+    let request = api.buffer_json(request, "a step").await?;
+    let requested: StepRequest = request.parse_optional_json("a step, {\"reason\"} or an empty body")?;
     let input = StepChange {
         change: ChangeId(id),
         step,
@@ -190,20 +183,17 @@ pub(crate) async fn step(
     responses((status = 200, description = "The index of the log entry that applied the request.", body = StepTaken), StepProblems),
 )]
 pub(crate) async fn without(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes")
-        .await?;
-    let requested: WithoutRequest = parse(&request.body, "{\"nodes\": [names]}")?;
+) -> Result<Written<StepTaken>, ApiError> {
+    let request = api.buffer_json(request, "a list of nodes").await?;
+    let requested: WithoutRequest = request.parse_json("{\"nodes\": [names]}")?;
     let body = Body::ProceedWithout(ProceedWithout {
         change: ChangeId(id),
         nodes: members::resolve_names(&api.cluster.catalog(), &requested.nodes)?,
     });
-    api.propose_and_respond(request, body, false, |index| StepTaken {
+    api.commit(request, body, false, |index| StepTaken {
         change: id,
         index: index.0,
     })
@@ -226,11 +216,7 @@ pub(crate) async fn without(
         ShowProblems,
     ),
 )]
-pub(crate) async fn watch(
-    State(api): State<Arc<Api>>,
-    UrlPath(id): UrlPath<u64>,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
+pub(crate) async fn watch(api: Api, UrlPath(id): UrlPath<u64>, headers: HeaderMap) -> Result<Response, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     let Some((_, change, _)) = catalog.upgrade_record(ChangeId(id)) else {
         return Err(unknown(id));
@@ -372,7 +358,7 @@ fn show_readiness(catalog: &Catalog, change: &Change) -> Vec<NodeReadiness> {
 }
 
 struct Watch {
-    api: Arc<Api>,
+    api: Api,
     form: FeedFormat,
     caller: Option<Caller>,
     id: ChangeId,

@@ -1,8 +1,6 @@
 //! `POST /v1/apps/{app}/commands/{command}`
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use bytes::Bytes;
 use client::wire::{Code, CommandReply};
 use serde::Deserialize;
@@ -56,7 +54,7 @@ impl Parameters for CommandParameters {
     responses((status = 200, description = "The command was applied, or the application refused it.", body = CommandReply), Problems),
 )]
 pub(crate) async fn submit(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, command)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<CommandParameters>,
     request: Request,
@@ -72,7 +70,7 @@ pub(crate) async fn submit(
         what: "a command's payload",
         as_is: is_bytes,
     };
-    let request = api.buffer_request_with(request, expected).await?;
+    let request = api.buffer_with(request, expected).await?;
     if !is_bytes {
         check_json(&request.body)?;
     }

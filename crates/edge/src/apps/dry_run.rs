@@ -1,17 +1,13 @@
 //! `POST /v1/changes/dry-run`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use client::wire::{Check, Code, DryRun, Forecast, PlanRequest, StepAhead, Verdict};
-use machine::change::{self, Preview};
+use machine::change;
 
 use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, problems};
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::Api;
 use crate::tables::{moves, timers};
 
@@ -34,26 +30,21 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
     })),
     responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
 )]
-pub(crate) async fn run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiError> {
+    let request = api.buffer_json(request, "a plan").await?;
     let principal = request.principal();
     let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;
     let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
-    let Preview {
-        from,
-        checks,
-        steps,
-        moves,
-    } = preview;
-    let moved = moves::size(&api, &plan, &moves).await?;
+
+    let moved = moves::size(&api, &plan, &preview.moves).await?;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
-    let compiled = programs::checks(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    let checks: Vec<Check> = checks
+    let compiled = programs::compile(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
+    let checks: Vec<Check> = preview
+        .checks
         .into_iter()
         .map(|check| Check {
             name: check.name.to_owned(),
@@ -67,23 +58,21 @@ pub(crate) async fn run(State(api): State<Arc<Api>>, request: Request) -> Result
         .chain(dropped_usage)
         .chain(dropped_timers)
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
-        .chain(compiled)
+        .chain(programs::show(compiled))
         .collect();
+    let steps = preview.steps.into_iter().map(|step| StepAhead {
+        name: step.name.to_owned(),
+        what: step.what,
+        undo: step.undo,
+    });
     Ok(Json(DryRun {
         index: index.0,
         application: plan.manifest.application,
-        from: from.map(|version| version.0),
+        from: preview.from.map(|version| version.0),
         to: plan.manifest.version.0,
         forecast: Forecast::of(&checks),
         checks,
-        steps: steps
-            .into_iter()
-            .map(|step| StepAhead {
-                name: step.name.to_owned(),
-                what: step.what,
-                undo: step.undo,
-            })
-            .collect(),
+        steps: steps.collect(),
     }))
 }
 

@@ -1,9 +1,6 @@
 //! `GET /v1/apps/{app}/internal-commands`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use client::wire::{Code, InternalCommands};
 use machine::ReadError;
 
@@ -22,10 +19,7 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
 )]
-pub(crate) async fn list(
-    State(api): State<Arc<Api>>,
-    UrlPath(application): UrlPath<String>,
-) -> Result<Json<InternalCommands>, ApiError> {
+pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Result<Json<InternalCommands>, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     if !catalog.applications.contains_key(&application) {
         return Err(ReadError::UnknownApplication(application).into());

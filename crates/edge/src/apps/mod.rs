@@ -17,10 +17,7 @@ pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod usage;
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use axum::http::Uri;
 use client::wire::{ApplicationInfo, ApplicationList, Code, RemovedAt, VersionSwitch};
 use machine::log::codec::Codec;
@@ -41,7 +38,7 @@ problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::U
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
     responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), CatalogProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ApplicationList>, ApiError> {
+pub(super) async fn list(api: Api) -> Result<Json<ApplicationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let apps = catalog
         .applications
@@ -65,7 +62,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Application
     responses((status = 200, description = "The application.", body = ApplicationInfo), ShowProblems),
 )]
 pub(super) async fn show(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(name): UrlPath<String>,
     uri: Uri,
 ) -> Result<Json<ApplicationInfo>, ApiError> {

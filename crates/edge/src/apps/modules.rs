@@ -1,8 +1,6 @@
 //! `PUT /v1/modules/{sha256}`
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use client::wire::{Code, ModuleStored};
 use machine::Digest;
 use machine::limits::MODULE_BYTES_MAX;
@@ -27,7 +25,7 @@ problems!(Problems: WRITE, &[Code::ModuleInvalid, Code::ModuleDigestMismatch, Co
     responses((status = 200, description = "The module is stored in the log.", body = ModuleStored), Problems),
 )]
 pub(crate) async fn store(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(module): UrlPath<String>,
     request: Request,
 ) -> Result<Written<ModuleStored>, ApiError> {
@@ -38,7 +36,7 @@ pub(crate) async fn store(
         )));
     };
     let _permit = service::admit_module(&api).await?;
-    let request = api.buffer_request(request, MODULE_BYTES_MAX, "a module").await?;
+    let request = api.buffer_up_to(request, MODULE_BYTES_MAX, "a module").await?;
     let bytes = request.body.clone();
     let input = Module { digest, bytes };
     service::store_module(&api, Call { input, request }).await

@@ -1,9 +1,7 @@
 //! Compilation of a planned version's manifest programs before the plan is written to the log.
 
 use client::wire::{Check, Code, Verdict};
-use environment::channel::oneshot;
-use environment::timeout;
-use machine::{Contract, Manifest, SubmitError, TransformError, Upcast};
+use machine::{Contract, Manifest, TransformError, Upcast};
 
 use crate::codes::ApiError;
 use crate::service::Api;
@@ -13,16 +11,10 @@ use crate::service::embedded::CompiledPrograms;
 /// plans.
 pub(crate) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), ApiError> {
     let compiled = compile(api, manifest, contract).await?;
-    match compiled
+    let error = compiled
         .iter()
-        .find_map(|(what, compiled)| compile_error(what, compiled))
-    {
-        Some(reason) => Err(ApiError::new(
-            Code::ManifestInvalid,
-            format!("{reason}; the request had no effect"),
-        )),
-        None => Ok(()),
-    }
+        .find_map(|(what, compiled)| compile_error(what, compiled));
+    reject(Code::ManifestInvalid, error)
 }
 
 /// Rejects a standalone program, such as a migration's, if it does not compile.
@@ -37,25 +29,17 @@ pub(crate) async fn require_program(api: &Api, program: &str) -> Result<(), ApiE
         ..Contract::default()
     };
     let compiled = compile_all(api, contract).await?;
-    match compiled
+    let error = compiled
         .iter()
-        .find_map(|(_, compiled)| compile_error("the program", compiled))
-    {
-        Some(reason) => Err(ApiError::new(
-            Code::ChangeRefused,
-            format!("{reason}; the request had no effect"),
-        )),
-        None => Ok(()),
-    }
+        .find_map(|(_, compiled)| compile_error("the program", compiled));
+    reject(Code::ChangeRefused, error)
 }
 
-/// Compiles a plan's programs, and returns the results as dry-run checks.
-pub(crate) async fn checks(
-    api: &Api,
-    manifest: &Manifest,
-    contract: Option<&Contract>,
-) -> Result<Vec<Check>, ApiError> {
-    compile(api, manifest, contract).await.map(show)
+fn reject(code: Code, compile_error: Option<String>) -> Result<(), ApiError> {
+    match compile_error {
+        Some(reason) => Err(ApiError::new(code, format!("{reason}; the request had no effect"))),
+        None => Ok(()),
+    }
 }
 
 /// Converts compilation results to dry-run checks.
@@ -91,7 +75,11 @@ fn compile_error(what: &str, compiled: &Result<(), TransformError>) -> Option<St
 }
 
 /// Compiles the contract's programs. An invalid contract is skipped, because it is rejected anyway.
-async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<CompiledPrograms, ApiError> {
+pub(super) async fn compile(
+    api: &Api,
+    manifest: &Manifest,
+    contract: Option<&Contract>,
+) -> Result<CompiledPrograms, ApiError> {
     let has_programs = |contract: &&Contract| contract.programs().next().is_some() && contract.check(manifest).is_ok();
     match contract.filter(has_programs) {
         Some(contract) => compile_all(api, contract.clone()).await,
@@ -104,18 +92,11 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
     let Some(check) = api.program_check.clone() else {
         return Ok(Vec::new());
     };
-    let Ok(Ok(_permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
-        let reason = "too many versions are being validated".to_owned();
-        return Err(SubmitError::Overloaded(reason).into());
-    };
-    let (sender, receiver) = oneshot::channel();
+    let _permit = api
+        .acquire(&api.uploads, "too many versions are being validated")
+        .await?;
     let catalog = api.cluster.catalog();
-    api.environment.spawn_worker("edge-program-check", async move {
-        // A send error means that the client has disconnected.
-        let _ = sender.send(check(&catalog, &contract));
-    });
-    receiver.await.map_err(|_| {
-        let what = "program validation ended without a result, so the request had no effect: please report this bug";
-        ApiError::new(Code::Internal, what)
-    })
+    let compiled = api.run_on_thread("edge-program-check", move || check(&catalog, &contract));
+    let lost = "program validation ended without a result, so the request had no effect: please report this bug";
+    compiled.await.ok_or_else(|| ApiError::new(Code::Internal, lost))
 }

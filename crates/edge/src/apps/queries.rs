@@ -1,9 +1,7 @@
 //! `POST /v1/apps/{app}/queries/{query}`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use client::wire::{Code, Consistency, ConsistencyParameter, QueryOutcome, QueryReply};
 use machine::{Read, ReadValue};
@@ -34,7 +32,7 @@ problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::Unsu
     responses((status = 200, description = "The query's result, or the application's refusal.", body = QueryReply), Problems),
 )]
 pub(crate) async fn run(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, query)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
     request: Request,
@@ -50,7 +48,7 @@ pub(crate) async fn run(
         let reply = run_locally(&api, application.clone(), query.clone(), &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
             // The query started after another cluster took over, but before this node learned of the takeover.
-            return successor::forward(&api.environment, &api.cluster, request.to_original_request()?).await;
+            return successor::forward(&api.router, request.to_original_request()?).await;
         }
         if accepts_local_state || api.cluster.catalog().cluster.service.is_latest(fences) {
             return Ok(Json(reply).into_response());
@@ -61,7 +59,7 @@ pub(crate) async fn run(
 /// Buffers a query's payload.
 async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
-    api.buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
+    api.buffer_up_to(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
         .await
 }
 

@@ -1,19 +1,13 @@
 //! `POST /v1/apps/{app}/remove`, `POST /v1/apps/{app}/purge` and `POST /v1/apps/{app}/tables/{table}/purge`
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{ApplicationPurged, ApplicationRemoved, Code, RemovalRequest, TablePurged};
 use machine::{Body, PurgeApplication, PurgeTable, RemoveApplication};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse_optional;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
 
@@ -27,20 +21,17 @@ problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
     responses((status = 200, description = "The index of the log entry that removed the application.", body = ApplicationRemoved), Problems),
 )]
 pub(crate) async fn remove(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a removal request")
-        .await?;
-    let requested: RemovalRequest = parse_optional(&request.body, "a removal request, {\"reason\"} or an empty body")?;
+) -> Result<Written<ApplicationRemoved>, ApiError> {
+    let request = api.buffer_json(request, "a removal request").await?;
+    let requested: RemovalRequest = request.parse_optional_json("a removal request, {\"reason\"} or an empty body")?;
     let body = Body::RemoveApplication(RemoveApplication {
         application: application.clone(),
         reason: requested.reason.unwrap_or_default(),
     });
-    api.propose_and_respond(request, body, false, |index| ApplicationRemoved {
+    api.commit(request, body, false, |index| ApplicationRemoved {
         application,
         index: index.0,
     })
@@ -56,17 +47,15 @@ pub(crate) async fn remove(
     responses((status = 200, description = "Whether the purge is complete.", body = ApplicationPurged), Problems),
 )]
 pub(crate) async fn purge(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
-        .await?;
+) -> Result<Written<ApplicationPurged>, ApiError> {
+    let request = api.buffer(request, "a purge request").await?;
     let body = Body::PurgeApplication(PurgeApplication {
         application: application.clone(),
     });
-    api.propose_and_respond(request, body, false, |index| {
+    api.commit(request, body, false, |index| {
         let gone = !api.cluster.catalog().removed.contains_key(&application);
         ApplicationPurged {
             application,
@@ -87,18 +76,16 @@ pub(crate) async fn purge(
     responses((status = 200, description = "Whether the purge is complete.", body = TablePurged), Problems),
 )]
 pub(crate) async fn purge_table(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
-        .await?;
+) -> Result<Written<TablePurged>, ApiError> {
+    let request = api.buffer(request, "a purge request").await?;
     let body = Body::PurgeTable(PurgeTable {
         application: application.clone(),
         table: table.clone(),
     });
-    api.propose_and_respond(request, body, false, |index| {
+    api.commit(request, body, false, |index| {
         let gone = api.cluster.catalog().retained_table(&application, &table).is_none();
         TablePurged {
             application,

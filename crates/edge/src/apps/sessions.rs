@@ -1,18 +1,13 @@
 //! `POST /v1/sessions`
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::SessionOpened;
 use machine::{Body, Decision};
 
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{WRITE, problems};
-use crate::http::write_response;
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::router::Routed;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 problems!(Problems: WRITE);
 
@@ -24,16 +19,14 @@ problems!(Problems: WRITE);
     post, path = "/v1/sessions", tag = "commands", operation_id = "open_session",
     responses((status = 200, description = "The session's id.", body = SessionOpened), Problems),
 )]
-pub(crate) async fn open(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+pub(crate) async fn open(api: Api, request: Request) -> Result<Written<SessionOpened>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     // An unused session expires automatically, so a retry that opens a second one is harmless.
     match api.propose(request, Body::OpenSession, true).await? {
         Routed::Local(Decision::SessionOpened { session, index }) => {
-            Ok(write_response(index, SessionOpened { session: session.0 }))
+            Ok(Written::Applied(index, SessionOpened { session: session.0 }))
         }
         Routed::Local(decision) => Err(codes::unexpected(&decision)),
-        Routed::Remote(response) => Ok(response),
+        Routed::Remote(response) => Ok(Written::Forwarded(response)),
     }
 }

@@ -1,9 +1,6 @@
 //! `GET /v1/apps/{app}/usage`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use client::wire::{ApplicationUsage, Check, CommandUsage, ConsistencyParameter, ConsumerUsage, UsageList, Verdict};
 use machine::{Consistency, Index, PlanApplication, Read, ReadValue, Safeguards, Usage, change};
 
@@ -28,7 +25,7 @@ problems!(Problems: READ);
     responses((status = 200, description = "The usage by command and version, and by consumer.", body = ApplicationUsage), Problems),
 )]
 pub(crate) async fn show(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ApplicationUsage>, ApiError> {

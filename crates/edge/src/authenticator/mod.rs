@@ -17,8 +17,7 @@ use client::wire::Code;
 use credentials::{Jwts, TlsReloader, TokenText};
 use environment::Environment;
 use machine::{
-    ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
-    Verdict,
+    Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId, Verdict,
 };
 
 use crate::codes::ApiError;
@@ -217,16 +216,13 @@ impl Authenticator {
     /// Returns an error if apply will deny the request and the principal has used up its quota of logged denials. The
     /// quota keeps denied requests from filling the disk.
     pub fn precheck_entry(&self, principal: &Requester, permission: &Action<'_>) -> Result<(), ApiError> {
+        let rejections = &self.transport.rejections;
         if self.record_denial(principal, permission)
-            && !self
-                .transport
-                .rejections
-                .may_be_logged(principal.name(), self.environment.clock.now())
+            && !rejections.may_be_logged(principal.name(), self.environment.clock.now())
         {
-            Err(permission_error(principal, permission))
-        } else {
-            Ok(())
+            return Err(permission_error(principal, permission));
         }
+        Ok(())
     }
 
     /// Counts the connection against its principal's connection quota.
@@ -265,13 +261,8 @@ impl Authenticator {
         self.transport
             .rejections
             .record_missing_permission(&client.principal, permission, is_enforced, now);
-        match self
-            .cluster
-            .catalog()
-            .cluster
-            .access
-            .evaluate(client.principal.caller.as_ref(), permission)
-        {
+        let access = &self.cluster.catalog().cluster.access;
+        match access.evaluate(client.principal.caller.as_ref(), permission) {
             Verdict::Revoked => invalid_credentials(),
             Verdict::Denied | Verdict::Granted { .. } | Verdict::Owner => {
                 permission_error(&client.principal, permission)
@@ -292,15 +283,11 @@ impl Authenticator {
     /// # Errors
     /// Returns an error if the permission was revoked.
     pub fn recheck(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
-        if self
-            .cluster
-            .catalog()
-            .allows(client.principal.caller.as_ref(), permission)
-        {
-            Ok(())
-        } else {
-            Err(self.deny(client, permission, true))
+        let caller = client.principal.caller.as_ref();
+        if self.cluster.catalog().allows(caller, permission) {
+            return Ok(());
         }
+        Err(self.deny(client, permission, true))
     }
 
     /// Returns whether the client has authenticated, or can proceed anonymously.
@@ -419,9 +406,4 @@ pub(crate) fn permission_error(principal: &Requester, permission: &Action<'_>) -
 /// Encodes a principal for a relay to send in place of a token.
 pub(crate) fn relay_token(principal: &Requester) -> String {
     format!("{RELAYED_PREFIX}{}", encode_principal(principal))
-}
-
-/// Returns the principal's name, or `ANONYMOUS` if it has no credentials.
-pub(crate) fn name_of(principal: &Requester) -> &str {
-    principal.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
 }

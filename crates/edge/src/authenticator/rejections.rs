@@ -107,7 +107,7 @@ impl Rejections {
             .map_or(principal.from.as_str(), |(host, _)| host);
         self.record(
             Attempt {
-                name: super::name_of(principal).to_owned(),
+                name: principal.name().to_owned(),
                 from: host.to_owned(),
                 reason: shortened(&permission.to_string()),
                 is_enforced,
@@ -172,7 +172,10 @@ mod tests {
     fn rejections_are_counted_and_bounded() {
         let rejections = Rejections::default();
         let record = |from: usize, now: u64| {
-            let principal = crate::principal::anonymous(format!("10.0.{}.{}:99", from / 256, from % 256));
+            let principal = Requester {
+                caller: None,
+                from: format!("10.0.{}.{}:99", from / 256, from % 256),
+            };
             rejections.record_missing_permission(&principal, &Action::to(Right::See), false, TimeMs(now));
         };
         (0..DENIED_ATTEMPTS_MAX).for_each(|from| record(from, from as u64 + 1));

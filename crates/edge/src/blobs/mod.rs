@@ -3,18 +3,15 @@
 
 pub(crate) mod upload;
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::limits::BLOB_BYTES_MAX;
 use client::wire::{Blob, Code, ConsistencyParameter, SEQUENCE_HEADER, SESSION_HEADER};
-use environment::timeout;
-use machine::{Index, Read, ReadValue, SubmitError};
+use machine::{Consistency, Index};
 use serde::Deserialize;
 
 use self::upload::Upload;
@@ -46,7 +43,7 @@ problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::Mig
     responses((status = 200, description = "The reference to the blob.", body = Blob), StoreProblems),
 )]
 pub(crate) async fn store(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     context: RequestContext,
     mut request: Request,
@@ -79,20 +76,13 @@ pub(crate) async fn store(
     ),
 )]
 pub(crate) async fn read_field(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Response, ApiError> {
     let (application, table, key) = row_path(&uri);
     let field = String::from_utf8_lossy(&path_bytes(&uri, 8)).into_owned();
-    let result = service::row(
-        &api,
-        application.clone(),
-        table,
-        key,
-        consistency(parameters.consistency),
-    )
-    .await?;
+    let result = service::row(&api, &application, &table, key, consistency(parameters.consistency)).await?;
     let pointer = if field.starts_with('/') {
         field.clone()
     } else {
@@ -108,7 +98,7 @@ pub(crate) async fn read_field(
         return Err(ApiError::new(Code::RowNotFound, detail).at(Index(result.index)));
     };
     // Read the first chunk now, so that a missing blob is reported before the response starts.
-    read(&api, application.clone(), &blob, 0)
+    read(&api, &application, &blob, 0)
         .await
         .map_err(|error| ApiError::new(Code::RowNotFound, error.to_string()).at(Index(result.index)))?;
     Ok(download(api, &application, blob).into_response())
@@ -133,11 +123,7 @@ fn check_media(headers: &HeaderMap) -> Result<(), ApiError> {
 /// Checks an upload's content type and waits for a permit. Hold the permit for as long as the [`Upload`] is in memory.
 pub(crate) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl Sized + use<'a>, ApiError> {
     check_media(headers)?;
-    let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.blobs.acquire()).await else {
-        let detail = "too many uploads are in progress".to_owned();
-        return Err(SubmitError::Overloaded(detail).into());
-    };
-    Ok(permit)
+    api.acquire(&api.blobs, "too many uploads are in progress").await
 }
 
 /// Reads the request body as an upload. It stores nothing.
@@ -160,12 +146,12 @@ pub(crate) async fn receive(
     // Ignore the content type that curl sends by default.
     let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
     let media = media.unwrap_or("application/octet-stream").to_owned();
-    let request = api.buffer_request_with(request, expected).await?;
+    let request = api.buffer_with(request, expected).await?;
     Upload::new(api, application, collection, media, key?, request).await
 }
 
 /// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.
-pub(crate) fn download(api: Arc<Api>, application: &str, value: Blob) -> impl IntoResponse {
+pub(crate) fn download(api: Api, application: &str, value: Blob) -> impl IntoResponse {
     let media = HeaderValue::try_from(&value.media);
     let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     let headers = [
@@ -182,27 +168,17 @@ pub(crate) fn download(api: Arc<Api>, application: &str, value: Blob) -> impl In
             if position >= value.pieces {
                 return None;
             }
-            let chunk = read(&api, application, &value, position).await;
+            let chunk = read(&api, &application, &value, position).await;
             Some((chunk, (api, value, position + 1)))
         }
     });
     (headers, Body::from_stream(chunks))
 }
 
-async fn read(api: &Api, application: String, value: &Blob, position: u32) -> Result<Bytes, std::io::Error> {
-    let read = Read::Get {
-        application,
-        table: CHUNKS_TABLE.to_owned(),
-        key: format!("{}/{position:08x}", value.upload).into(),
-    };
+async fn read(api: &Api, application: &str, value: &Blob, position: u32) -> Result<Bytes, ApiError> {
+    let key = format!("{}/{position:08x}", value.upload);
     // A stale read is sufficient, because the row that references the chunks was read on this node.
-    match api.read(read, machine::Consistency::Stale).await {
-        Ok(result) => match result.value {
-            ReadValue::Document(Some(chunk)) => Ok(chunk),
-            _ => Err(std::io::Error::other(
-                "part of the blob is missing: it has expired, or was deleted or replaced during the read",
-            )),
-        },
-        Err(error) => Err(std::io::Error::other(error.0.detail)),
-    }
+    let (_, chunk) = api.get(application, CHUNKS_TABLE, key, Consistency::Stale).await?;
+    let missing = "part of the blob is missing: it has expired, or was deleted or replaced during the read";
+    chunk.ok_or_else(|| ApiError::new(Code::RowNotFound, missing))
 }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use client::wire::{Blob, Code, CommandOutcome};
-use environment::channel::oneshot;
 use environment::timeout;
 use machine::{Digest, FailureCode, IdempotencyKey, Outcome, Reply, Sequence, upload_name};
 
@@ -10,7 +9,6 @@ use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
 use crate::limits::CHUNK_BYTES;
 use crate::routing::forward::Forward;
-use crate::routing::router::PendingWrite;
 use crate::service::{Api, RequestContext};
 
 /// A request body in memory, with the blob reference that identifies it once it is stored.
@@ -73,18 +71,12 @@ impl Upload {
 /// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
 /// must get a different name, because its chunks are stored before its write can be rejected.
 async fn repeatable_id(api: &Api, key: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
-    let (sender, receiver) = oneshot::channel();
     let bytes = request.body.clone();
-    api.environment.spawn_worker("edge-upload-digest", async move {
-        let _ = sender.send(Digest::of(&bytes));
-    });
-    let stopped = |_| {
-        ApiError::new(
-            Code::Unavailable,
-            "this node is stopping, so the request had no effect. Use another node",
-        )
-    };
-    let content = receiver.await.map_err(stopped)?;
+    let content = api
+        .run_on_thread("edge-upload-digest", move || Digest::of(&bytes))
+        .await;
+    let stopping = "this node is stopping, so the request had no effect. Use another node";
+    let content = content.ok_or_else(|| ApiError::new(Code::Unavailable, stopping))?;
     let (session, sequence, principal) = (key.session.0, key.sequence.0, request.principal());
     Ok(Digest::of(
         format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
@@ -113,12 +105,7 @@ async fn require_own_session(
         version: 1,
         payload: Bytes::new(),
     };
-    let work = PendingWrite {
-        bytes: 0,
-        repeatable: true,
-        time_max: api.limits.request_time_max,
-        request: request.clone(),
-    };
+    let work = api.pending_write(request.clone(), 0, true);
     match timeout(&api.environment, work.time_max, api.router.submit(&work, &probe)).await {
         Ok(Ok(Reply {
             index,

@@ -1,12 +1,8 @@
 //! `POST /v1/copies` and related routes, which download a node's snapshots and log in bounded chunks for offline
 //! replay.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
 use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, CopiedSnapshot, CopyRecord, EntriesParameters};
 use machine::{CopyId, Index, ReadError};
@@ -35,7 +31,7 @@ problems!(EndProblems: ANY, &[Code::UnknownCopy]);
     post, path = "/v1/copies", tag = "cluster", operation_id = "begin_copy",
     responses((status = 200, description = "The copy's id, and the available snapshots and log range.", body = CopyRecord), BeginProblems),
 )]
-pub(crate) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord>, ApiError> {
+pub(crate) async fn begin(api: Api) -> Result<Json<CopyRecord>, ApiError> {
     let listing = api.cluster.begin_copy().await?;
     let snapshots = listing.snapshots.iter().map(|snapshot| CopiedSnapshot {
         index: snapshot.index.0,
@@ -72,13 +68,12 @@ pub(crate) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord
     ),
 )]
 pub(crate) async fn snapshot(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((copy, index)): UrlPath<(String, u64)>,
     UrlQuery(parameters): UrlQuery<ChunkParameters>,
-) -> Result<Response, ApiError> {
+) -> Result<Bytes, ApiError> {
     let copy = parse(&copy)?;
-    let chunk = api.cluster.copy_snapshot(copy, Index(index), parameters.from).await;
-    bytes(chunk)
+    Ok(api.cluster.copy_snapshot(copy, Index(index), parameters.from).await?)
 }
 
 /// Download log entries
@@ -96,12 +91,12 @@ pub(crate) async fn snapshot(
     ),
 )]
 pub(crate) async fn entries(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(copy): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<EntriesParameters>,
-) -> Result<Response, ApiError> {
+) -> Result<Bytes, ApiError> {
     let copy = parse(&copy)?;
-    bytes(api.cluster.copy_entries(copy, Index(parameters.from)).await)
+    Ok(api.cluster.copy_entries(copy, Index(parameters.from)).await?)
 }
 
 /// End a copy
@@ -112,14 +107,9 @@ pub(crate) async fn entries(
     params(("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`.")),
     responses((status = 204, description = "The copy has ended."), EndProblems),
 )]
-pub(crate) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<String>) -> Result<StatusCode, ApiError> {
+pub(crate) async fn end(api: Api, UrlPath(copy): UrlPath<String>) -> Result<StatusCode, ApiError> {
     api.cluster.end_copy(parse(&copy)?);
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn bytes(provided: Result<Bytes, ReadError>) -> Result<Response, ApiError> {
-    let bytes = provided?;
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
 /// Parses a copy id. A malformed id is reported as an unknown copy.

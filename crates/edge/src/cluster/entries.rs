@@ -1,20 +1,14 @@
 //! `POST /v1/entries/{entry}/skip` and `GET /v1/entries/skipped`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{Code, SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 use machine::{Body, Index, SkipEntry, Skipped};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse_optional;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
 
@@ -29,24 +23,19 @@ problems!(SkipProblems: WRITE, &[Code::SkipRefused]);
     responses((status = 200, description = "The index of the log entry that records the decision.", body = SkipDecided), SkipProblems),
 )]
 pub(crate) async fn skip(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(entry): UrlPath<u64>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a skip request")
-        .await?;
-    let requested: SkipRequest = parse_optional(
-        &request.body,
-        "a request to skip an entry, {\"reason\"} or an empty body",
-    )?;
+) -> Result<Written<SkipDecided>, ApiError> {
+    let request = api.buffer_json(request, "a skip request").await?;
+    let requested: SkipRequest =
+        request.parse_optional_json("a request to skip an entry, {\"reason\"} or an empty body")?;
     let body = Body::SkipEntry(SkipEntry {
         entry: Index(entry),
         reason: requested.reason.unwrap_or_default(),
     });
     // Retrying is safe, because a second decision to skip the same entry has no further effect.
-    api.propose_and_respond(request, body, true, |index| SkipDecided { entry, index: index.0 })
+    api.commit(request, body, true, |index| SkipDecided { entry, index: index.0 })
         .await
 }
 
@@ -58,7 +47,7 @@ pub(crate) async fn skip(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",
     responses((status = 200, description = "The skipped entries, in log order.", body = SkippedList), CatalogProblems),
 )]
-pub(crate) async fn skipped(State(api): State<Arc<Api>>) -> Result<Json<SkippedList>, ApiError> {
+pub(crate) async fn skipped(api: Api) -> Result<Json<SkippedList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let entries = catalog.skipped.iter().map(|(entry, skipped)| record(*entry, skipped));
     Ok(Json(SkippedList {

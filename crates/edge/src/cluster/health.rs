@@ -1,10 +1,8 @@
 //! `GET /v1/health`
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
 use client::wire::{HealthCode, HealthReport, NodeProblem, StatusDetails};
@@ -48,7 +46,7 @@ impl Parameters for HealthParameters {
     responses((status = 200, description = "The cluster's health, as seen by the node that receives the request.", body = HealthReport), Problems),
 )]
 pub(crate) async fn show(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<HealthParameters>,
     headers: HeaderMap,
 ) -> Result<(HealthHeaders, Json<HealthReport>), ApiError> {

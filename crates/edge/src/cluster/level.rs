@@ -1,22 +1,17 @@
 //! `GET /v1/level`, `POST /v1/level/raise`, `POST /v1/level/hold` and `POST /v1/level/release`
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
+use axum::extract::Request;
 use client::wire::{Code, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
 use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
 
 use crate::apps::changes;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
-use crate::http::json::parse_optional;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::members;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// Show the cluster's level
 ///
@@ -26,7 +21,7 @@ use crate::service::Api;
     get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
     responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), CatalogProblems),
 )]
-pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, ApiError> {
+pub(crate) async fn show(api: Api) -> Result<Json<LevelInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let next = next_level(&catalog, &BTreeSet::new(), api.now().log);
     let show_next = |next: NextLevel| LevelAhead {
@@ -71,15 +66,10 @@ pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
     request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
     responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), ControlProblems),
 )]
-pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
-        .await?;
-    let requested: RaiseRequest = parse_optional(
-        &request.body,
-        "a request to raise the level, {\"without\": [names]} or an empty body",
-    )?;
+pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+    let request = api.buffer_json(request, "a request to raise the level").await?;
+    let requested: RaiseRequest =
+        request.parse_optional_json("a request to raise the level, {\"without\": [names]} or an empty body")?;
     let (index, catalog) = api.fresh_catalog().await?;
     let without = members::resolve_names(&catalog, &requested.without)?;
     let Some(next) = next_level(&catalog, &without, api.now().log) else {
@@ -98,7 +88,7 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
     }
     if requested.dry_run {
         let (index, level) = (index.0, next.level.0);
-        return Ok(Json(LevelDecided { index, level }).into_response());
+        return Ok(Written::Unchanged(LevelDecided { index, level }));
     }
     let body = if without.is_empty() {
         Body::RaiseLevel(next.level)
@@ -108,8 +98,7 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
             without,
         })
     };
-    api.propose_and_respond(request, body, false, |index| decided(&api, index))
-        .await
+    api.commit(request, body, false, |index| decided(&api, index)).await
 }
 
 /// Hold the level
@@ -120,10 +109,8 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
     responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), ControlProblems),
 )]
-pub(crate) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to hold the level")
-        .await?;
+pub(crate) async fn hold(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+    let request = api.buffer(request, "a request to hold the level").await?;
     let (_, catalog) = api.fresh_catalog().await?;
     if catalog.hold_level().is_empty() && !catalog.is_level_held() {
         return Err(refused(
@@ -142,10 +129,8 @@ pub(crate) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Resul
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
     responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), ControlProblems),
 )]
-pub(crate) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to release the level")
-        .await?;
+pub(crate) async fn release(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+    let request = api.buffer(request, "a request to release the level").await?;
     api.propose_registrations(request, Catalog::release_level, |index| decided(&api, index))
         .await
 }

@@ -1,9 +1,6 @@
 //! `GET /metrics` and `GET /v1/traces`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use client::wire::TraceList;
@@ -20,7 +17,7 @@ use crate::telemetry::routes::PAGE_TYPE;
     get, path = "/metrics", tag = "cluster", operation_id = "metrics",
     responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), AnyProblems),
 )]
-pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
+pub(crate) async fn metrics(api: Api) -> Response {
     let confirmed = status::confirmed(&api).await;
     let is_leader_confirmed = confirmed.is_ok();
     let ready = status::not_ready(&api, confirmed).await.is_none();
@@ -35,6 +32,6 @@ pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
     responses((status = 200, description = "The traces.", body = TraceList), AnyProblems),
 )]
-pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
+pub(crate) async fn traces(api: Api) -> Json<TraceList> {
     Json(api.router.observer.traces())
 }

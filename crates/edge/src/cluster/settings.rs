@@ -1,21 +1,15 @@
 //! `GET /v1/settings`, and `PUT` and `DELETE /v1/settings/{name}`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{Code, SettingChanged, SettingList, SettingRecord, SettingRequest};
 use machine::{Body, ChangeSetting, Setting};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
 
@@ -26,7 +20,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
     responses((status = 200, description = "All settings.", body = SettingList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<SettingList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let record = |setting: Setting| SettingRecord {
         name: setting.name().to_owned(),
@@ -51,16 +45,13 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList
     responses((status = 200, description = "The log entry that changed the setting.", body = SettingChanged), Problems),
 )]
 pub(crate) async fn set(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<SettingChanged>, ApiError> {
     let setting = named(&name)?;
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
-        .await?;
-    let input: SettingRequest = parse(&request.body, "{\"value\"}")?;
+    let request = api.buffer_json(request, "a setting").await?;
+    let input: SettingRequest = request.parse_json("{\"value\"}")?;
     change(&api, request, setting, Some(input.value)).await
 }
 
@@ -73,20 +64,23 @@ pub(crate) async fn set(
     responses((status = 200, description = "The log entry that unset the setting.", body = SettingChanged), Problems),
 )]
 pub(crate) async fn unset(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<SettingChanged>, ApiError> {
     let setting = named(&name)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
-        .await?;
+    let request = api.buffer(request, "a setting").await?;
     change(&api, request, setting, None).await
 }
 
-async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64>) -> Result<Response, ApiError> {
+async fn change(
+    api: &Api,
+    request: Forward,
+    setting: Setting,
+    value: Option<u64>,
+) -> Result<Written<SettingChanged>, ApiError> {
     let body = Body::ChangeSetting(ChangeSetting { setting, value });
-    api.propose_and_respond(request, body, true, |index| SettingChanged {
+    api.commit(request, body, true, |index| SettingChanged {
         index: index.0,
         name: setting.name().to_owned(),
         value,

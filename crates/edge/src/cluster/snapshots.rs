@@ -1,12 +1,8 @@
 //! `POST /v1/snapshots`, `GET /v1/snapshots/{index}/files/{file}`, `POST /v1/verify`: operations on this node's own
 //! disk.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
 use machine::Index;
 
@@ -33,7 +29,7 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
     responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), CreateProblems),
 )]
-pub(crate) async fn create(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
+pub(crate) async fn create(api: Api) -> Result<Json<SnapshotRecord>, ApiError> {
     let listing = api.cluster.snapshot().await?;
     let files = listing.files.into_iter().map(|file| SnapshotFile {
         name: file.name,
@@ -63,13 +59,11 @@ pub(crate) async fn create(State(api): State<Arc<Api>>) -> Result<Json<SnapshotR
     ),
 )]
 pub(crate) async fn chunk(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((index, file)): UrlPath<(u64, String)>,
     UrlQuery(parameters): UrlQuery<ChunkParameters>,
-) -> Result<Response, ApiError> {
-    let chunk = api.cluster.snapshot_chunk(Index(index), file, parameters.from).await;
-    let bytes = chunk?;
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
+) -> Result<Bytes, ApiError> {
+    Ok(api.cluster.snapshot_chunk(Index(index), file, parameters.from).await?)
 }
 
 /// Verify a node's disk
@@ -80,7 +74,7 @@ pub(crate) async fn chunk(
     post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
     responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
 )]
-pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, ApiError> {
+pub(crate) async fn verify(api: Api) -> Result<Json<VerifyRecord>, ApiError> {
     let scanned = api.cluster.scan_disk().await?;
     Ok(Json(VerifyRecord {
         name: api.cluster.catalog().node_name(api.cluster.status().node),

@@ -1,10 +1,9 @@
 //! `GET /v1/status`, `GET /healthz`, `GET /readyz`
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::http::{HeaderName, StatusCode, header};
 use bytes::Bytes;
 use client::wire::{self, Code, Health, HealthCode, Readiness};
@@ -33,7 +32,7 @@ problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
     params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
     responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), AnyProblems),
 )]
-pub(crate) async fn show(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
+pub(crate) async fn show(api: Api, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
     // Unlike other routes, this one has always ignored unknown parameters.
     let with_failed_timers = query.is_some_and(|query| query.split('&').any(|pair| pair == "failed_timers=true"));
     Json(details(&api, with_failed_timers).await)
@@ -255,7 +254,7 @@ pub(crate) async fn alive() -> (HealthHeaders, Json<Health>) {
         ReadyProblems,
     ),
 )]
-pub(crate) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHeaders, Json<Readiness>) {
+pub(crate) async fn ready(api: Api) -> (StatusCode, HealthHeaders, Json<Readiness>) {
     let readiness = readiness(&api).await;
     let status = if readiness.health.ok {
         StatusCode::OK

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
@@ -58,7 +57,7 @@ impl Parameters for WatchParameters {
     ),
 )]
 pub(crate) async fn watch(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<WatchParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -93,7 +92,7 @@ fn kinds(requested: Option<&str>) -> Result<BTreeSet<&'static str>, ApiError> {
 }
 
 struct Watch {
-    api: Arc<Api>,
+    api: Api,
     form: FeedFormat,
     caller: Option<Caller>,
     kinds: BTreeSet<&'static str>,

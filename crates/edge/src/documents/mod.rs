@@ -6,9 +6,7 @@ pub(super) mod preconditions;
 pub(crate) mod service;
 mod versions;
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, RequestExt};
@@ -25,10 +23,9 @@ use self::service::{DocumentList, Stored, expires_at, missing, read_row};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
-use crate::http::json::parse;
 use crate::http::media::Media;
 use crate::http::{INDEX_HEADER, consistency, media};
-use crate::service::{Api, RequestContext};
+use crate::service::{Api, RequestContext, Written};
 use crate::{blobs, tables};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
@@ -101,7 +98,7 @@ impl Parameters for VersionsParameters {
     ),
 )]
 pub(super) async fn get_one(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentReadParameters>,
     headers: HeaderMap,
@@ -123,7 +120,7 @@ pub(super) async fn get_one(
     Ok((expires, show_one(api, index, stored, &headers)?).into_response())
 }
 
-fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, ApiError> {
+fn show_one(api: Api, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, ApiError> {
     let matches = |tags: Vec<String>| {
         tags.iter()
             .any(|entity_tag| *entity_tag == "*" || *entity_tag == stored.etag)
@@ -158,7 +155,7 @@ fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) ->
     responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
 )]
 pub(super) async fn list(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(collection): UrlPath<String>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<DocumentsParameters>,
@@ -181,7 +178,7 @@ pub(super) async fn list(
     responses((status = 200, description = "All versions, or the requested page.", body = DocumentList), ReadProblems),
 )]
 pub(super) async fn versions(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<VersionsParameters>,
     headers: HeaderMap,
@@ -226,7 +223,7 @@ pub(super) async fn versions(
     responses((status = 201, description = "The document was created.", body = DocumentWritten), WriteProblems),
 )]
 pub(super) async fn create(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(collection): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
@@ -256,7 +253,7 @@ pub(super) async fn create(
     ),
 )]
 pub(super) async fn put_one(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
@@ -287,7 +284,7 @@ pub(super) async fn put_one(
     responses((status = 200, description = "The document was updated.", body = DocumentWritten), WriteProblems),
 )]
 pub(super) async fn patch_one(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
@@ -302,7 +299,7 @@ pub(super) async fn patch_one(
     responses((status = 204, description = "The document was deleted."), WriteProblems),
 )]
 pub(super) async fn delete_one(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     request: Request,
 ) -> Result<Response, ApiError> {
@@ -321,11 +318,11 @@ pub(super) async fn delete_one(
     responses((status = 200, description = "All writes were applied.", body = Vec<DocumentWritten>), WriteProblems),
 )]
 pub(super) async fn bulk(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(collection): UrlPath<String>,
     context: RequestContext,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<Vec<DocumentWritten>>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
     if parameter_bytes(request.uri(), "expires_at_ms").is_some() {
         let detail = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
@@ -334,13 +331,13 @@ pub(super) async fn bulk(
     }
     media::check_media(request.headers(), Media::Json)?;
     let request = api
-        .buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "documents")
+        .buffer_up_to(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
     let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
-    let DocumentWrites { writes } = parse(&request.body, form)?;
+    let DocumentWrites { writes } = request.parse_json(form)?;
     input::check_bulk(&writes)?;
     let (index, written) = service::write(&api, &context, &collection, &writes, None).await?;
-    Ok(([(INDEX_HEADER, HeaderValue::from(index.0))], Json(written)).into_response())
+    Ok(Written::Applied(index, written))
 }
 
 async fn write_one(
@@ -400,7 +397,7 @@ async fn write_one(
 async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
     let bytes_max = machine::limits::COMMAND_BYTES_MAX;
-    let request = api.buffer_request(request, bytes_max, "a document").await?;
+    let request = api.buffer_up_to(request, bytes_max, "a document").await?;
     serde_json::from_slice(&request.body).map_err(|error| {
         ApiError::malformed(format!(
             "the document is not valid JSON: {error}; the request had no effect: send a file with its own \

@@ -1,22 +1,18 @@
 //! Reads of a document's retained versions. They use the history table directly, because a query's reply is limited to 1 MiB.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use futures::{StreamExt, stream};
+use machine::Consistency;
 use machine::limits::{KEY_BYTES_MAX, SCAN_ROWS_MAX};
-use machine::{Consistency, Read, ReadValue};
 
 use super::collections::{APPLICATION, HISTORY};
 use super::service::{Document, DocumentList, Stored, as_unknown_collection, read_row};
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::cursor::{self, Range};
 use crate::http::feed::FeedError;
-use crate::service::Api;
-use crate::tables;
+use crate::service::{Api, Scan};
 
 /// The number of hexadecimal digits in the version number at the end of a key.
 const VERSION_DIGITS: usize = 16;
@@ -74,28 +70,17 @@ impl History {
 
     /// Reads the first page, or the page after `cursor`.
     pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, ApiError> {
-        let start = Bytes::from(prefix(&self.collection, &self.id));
-        let key_bytes = start.len() + VERSION_DIGITS;
-        let end = tables::service::after_prefix(&start);
-        let mut range = Range { start, end };
+        let mut range = Range::with_prefix(prefix(&self.collection, &self.id));
+        let key_bytes = range.start.len() + VERSION_DIGITS;
         if let Some(cursor) = cursor {
             range = cursor::remaining_range(cursor, range, true)?;
         }
-        let read = Read::Scan {
-            application: APPLICATION.to_owned(),
-            table: HISTORY.to_owned(),
-            start: range.start,
-            end: range.end,
-            limit: limit.unwrap_or(SCAN_ROWS_MAX).min(SCAN_ROWS_MAX),
-            reverse: true,
-        };
-        let result = api.read(read, Consistency::Stale).await;
-        let result = result.map_err(|error| as_unknown_collection(error, &self.collection))?;
-        let ReadValue::Pairs { pairs, more } = result.value else {
-            return Err(codes::wrong_value());
-        };
+        let limit = limit.unwrap_or(SCAN_ROWS_MAX).min(SCAN_ROWS_MAX);
+        let scan = Scan::new(APPLICATION, HISTORY, range, limit).reverse(true);
+        let page = api.scan(scan, Consistency::Stale).await;
+        let page = page.map_err(|error| as_unknown_collection(error, &self.collection))?;
         // A longer key belongs to a different document, whose id contains a NUL byte.
-        let rows = pairs.iter().filter(|(key, _)| key.len() == key_bytes);
+        let rows = page.pairs.iter().filter(|(key, _)| key.len() == key_bytes);
         let mut earlier: Vec<Stored> = rows.map(|(_, row)| Stored::read(row)).collect::<Result<_, _>>()?;
         if let Some((version, changed_ms)) = self.current {
             // Omit versions that were archived after the document was read, because they were not yet earlier versions
@@ -105,13 +90,13 @@ impl History {
         let show = |stored: Stored| stored.show(self.id.clone(), None);
         Ok(Page {
             documents: earlier.into_iter().map(show).collect(),
-            next: pairs.last().filter(|_| more).map(|(key, _)| cursor::at(key, true)),
+            next: page.next_cursor(),
         })
     }
 
     /// Responds with `first` and all later pages as one [`DocumentList`], and holds one page in memory at a time. If a read fails,
     /// the response is aborted before the JSON is complete, so it cannot be mistaken for the whole history.
-    pub fn stream_all(self, api: Arc<Api>, first: DocumentList) -> Response {
+    pub fn stream_all(self, api: Api, first: DocumentList) -> Response {
         let head = format!(r#"{{"index":{},"documents":["#, first.index).into_bytes();
         let mut has_items = false;
         let head = append_items(head, &first.documents, &mut has_items);

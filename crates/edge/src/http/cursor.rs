@@ -8,10 +8,26 @@ use machine::limits::KEY_BYTES_MAX;
 use crate::codes::ApiError;
 
 /// A key range from `start` (inclusive) to `end` (exclusive). An `end` of `None` means the end of the table.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Range {
     pub start: Bytes,
     pub end: Option<Bytes>,
+}
+
+impl Range {
+    /// Returns the range of all keys that are greater than `key`.
+    pub fn after(key: &[u8]) -> Range {
+        // Appending a zero byte gives the smallest such key.
+        let start = [key, &[0]].concat().into();
+        Range { start, end: None }
+    }
+
+    /// Returns the range of all keys that start with `prefix`.
+    pub fn with_prefix(prefix: impl Into<Bytes>) -> Range {
+        let start = prefix.into();
+        let end = after_prefix(&start);
+        Range { start, end }
+    }
 }
 
 /// Returns the cursor for a page whose last key is `last`.
@@ -40,10 +56,9 @@ pub(crate) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Resu
             ..range
         }
     } else {
-        // Appending a zero byte gives the smallest key that is greater than `last`.
         Range {
-            start: [&last, &[0][..]].concat().into(),
-            ..range
+            end: range.end,
+            ..Range::after(&last)
         }
     })
 }
@@ -68,6 +83,14 @@ pub(crate) fn from_hex(digits: &str) -> Option<Bytes> {
 
 fn direction(reverse: bool) -> char {
     if reverse { 'r' } else { 'f' }
+}
+
+/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
+pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    let mut after = prefix[..=last].to_vec();
+    after[last] += 1;
+    Some(after.into())
 }
 
 #[cfg(test)]
@@ -114,5 +137,13 @@ mod tests {
         for cursor in ["", "f6", "f6x", "x61", "r62", "f61", "f64", "ü", "f6ü", &long] {
             assert!(remaining_range(cursor, all(), false).is_err(), "{cursor}");
         }
+    }
+
+    #[test]
+    fn after_prefix_increments_last_byte() {
+        assert_eq!(after_prefix(b"ab"), Some(Bytes::from_static(b"ac")));
+        assert_eq!(after_prefix(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
+        assert_eq!(after_prefix(b"\xff"), None);
+        assert_eq!(after_prefix(b""), None);
     }
 }

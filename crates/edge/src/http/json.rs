@@ -21,15 +21,6 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
     })
 }
 
-/// Parses an optional JSON request body. An empty body or `null` gives the default value.
-pub(crate) fn parse_optional<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, ApiError> {
-    if body.is_empty() {
-        Ok(T::default())
-    } else {
-        Ok(parse::<Option<T>>(body, what)?.unwrap_or_default())
-    }
-}
-
 /// Parses a body in which integers are written like `2.0`. JSON Schema, and languages with a single number type, do not
 /// distinguish that from `2`.
 fn with_whole_numbers<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

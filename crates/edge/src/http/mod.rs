@@ -11,12 +11,10 @@ pub(crate) mod json;
 pub(crate) mod media;
 pub(crate) mod problem;
 
-use crate::codes::ApiError;
-use axum::Json;
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, HeaderName};
 use machine::Index;
-use serde::Serialize;
+
+use crate::codes::ApiError;
 
 /// The response header with the index of the entry that applied a write. A node that relays the response uses it to
 /// wait until its own state includes the write.
@@ -24,11 +22,6 @@ pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("seachange-i
 
 pub(crate) fn index_of(headers: &HeaderMap) -> Option<Index> {
     headers.get(INDEX_HEADER)?.to_str().ok()?.parse().ok().map(Index)
-}
-
-/// Builds the response to a write that was applied at `index`.
-pub(crate) fn write_response(index: Index, respond: impl Serialize) -> Response {
-    ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(respond)).into_response()
 }
 
 pub(crate) fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {

@@ -82,14 +82,8 @@ impl Connection {
                              the cluster",
                     ));
                 }
-                let topic = self
-                    .broker
-                    .fresh()
-                    .await?
-                    .topics
-                    .get(&resource.name)
-                    .cloned()
-                    .unwrap_or_default();
+                let catalog = self.broker.fresh().await?;
+                let topic = catalog.topics.get(&resource.name).cloned().unwrap_or_default();
                 let alter = TopicStep::Alter {
                     partitions: None,
                     configs: changes(&topic, requested)?,

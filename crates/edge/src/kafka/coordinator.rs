@@ -87,15 +87,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
         }
         let mut queued = Vec::new();
         for operation in broker.due() {
-            queued.push(
-                broker
-                    .batcher
-                    .queue(Request {
-                        caller: None,
-                        operation,
-                    })
-                    .await,
-            );
+            let request = Request {
+                caller: None,
+                operation,
+            };
+            queued.push(broker.batcher.queue(request).await);
         }
         for queued in queued {
             // A failed operation is still due at the next tick, so the error can be ignored.

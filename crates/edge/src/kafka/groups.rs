@@ -25,22 +25,11 @@ impl Connection {
     pub(super) async fn list_groups(&self) -> ListGroupsResponse {
         let mut groups = BTreeMap::new();
         if self.broker.ensure_coordinator().await.is_ok() {
-            groups.extend(
-                self.broker
-                    .cluster
-                    .consumers()
-                    .iter()
-                    .map(|(_, name, _)| (name.to_owned(), String::new())),
-            );
-            groups.extend(
-                self.broker
-                    .topics
-                    .state()
-                    .1
-                    .groups
-                    .iter()
-                    .map(|(name, group)| (name.clone(), group.protocol_type.clone())),
-            );
+            let consumers = self.broker.cluster.consumers();
+            groups.extend(consumers.iter().map(|(_, name, _)| (name.to_owned(), String::new())));
+            for (name, group) in self.broker.topics.state().1.groups.iter() {
+                groups.insert(name.clone(), group.protocol_type.clone());
+            }
         }
         ListGroupsResponse {
             groups: groups.into_iter().collect(),

@@ -106,14 +106,8 @@ impl Connection {
         let assigns = |group: &Group| Ok(Some(group.phase == Phase::Assigning && group.leader == who.id));
         if self.broker.watch(&request.group, &who.id, assigns).await? {
             let assignments = request.assignments.into_iter().collect();
-            self.step(
-                &request.group,
-                GroupStep::Assign {
-                    by: who.clone(),
-                    assignments,
-                },
-            )
-            .await?;
+            let by = who.clone();
+            self.step(&request.group, GroupStep::Assign { by, assignments }).await?;
         }
         let assigned = |group: &Group| {
             let member = settled(group, &who)?;
@@ -141,17 +135,11 @@ impl Connection {
     pub(super) async fn leave_group(&self, request: LeaveGroup) -> LeaveGroupResponse {
         let mut response = LeaveGroupResponse::default();
         if request.members.is_empty() {
-            response.code = Code::of(
-                &self
-                    .step(
-                        &request.group,
-                        GroupStep::Leave {
-                            id: request.member,
-                            instance: None,
-                        },
-                    )
-                    .await,
-            );
+            let leave = GroupStep::Leave {
+                id: request.member,
+                instance: None,
+            };
+            response.code = Code::of(&self.step(&request.group, leave).await);
         }
         for leaving in request.members {
             let leave = GroupStep::Leave {

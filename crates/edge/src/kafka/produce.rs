@@ -163,24 +163,13 @@ impl Connection {
 
     /// Allocates a producer id. Clients may send this request to any node.
     async fn new_producer(&self) -> OperationResult {
-        if !self
-            .broker
-            .authenticator
-            .is_still_allowed(&self.client, &Action::to(Right::Send))
-        {
+        let (broker, send) = (&self.broker, Action::to(Right::Send));
+        if !broker.authenticator.is_still_allowed(&self.client, &send) {
             self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
         }
-        let leader = self
-            .broker
-            .cluster
-            .status()
-            .leader
-            .ok_or(Code::COORDINATOR_NOT_AVAILABLE)?;
-        match self
-            .broker
-            .propose(Body::Kafka(vec![self.request(Operation::NewProducer)]), leader)
-            .await?
-        {
+        let leader = broker.cluster.status().leader.ok_or(Code::COORDINATOR_NOT_AVAILABLE)?;
+        let body = Body::Kafka(vec![self.request(Operation::NewProducer)]);
+        match broker.propose(body, leader).await? {
             Decision::Completed(mut responses) if responses.len() == 1 => responses.remove(0),
             _ => Err(Code::COORDINATOR_NOT_AVAILABLE.into()),
         }

@@ -1,11 +1,9 @@
 //! `/v1/topics`: plain Kafka topics, which do not belong to an application.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 use machine::Body;
 use machine::kafka::{ChangeTopic, TopicStep};
@@ -13,11 +11,8 @@ use machine::kafka::{ChangeTopic, TopicStep};
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// List plain topics
 ///
@@ -26,7 +21,7 @@ use crate::service::Api;
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
     responses((status = 200, description = "The topics, sorted by name.", body = TopicList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<TopicList>, ApiError> {
     let ((index, catalog), streams) = (api.fresh_catalog().await?, api.cluster.streams());
     let topics = catalog.topics.values().map(|topic| TopicRecord {
         name: topic.name.clone(),
@@ -51,10 +46,10 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>,
     responses((status = 200, description = "The log entry that created the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn create(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<TopicChanged>, ApiError> {
     let (request, input) = read(&api, request).await?;
     let step = TopicStep::Create {
         partitions: input.partitions.unwrap_or(1),
@@ -70,10 +65,10 @@ pub(crate) async fn create(
     responses((status = 200, description = "The log entry that changed the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn alter(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<TopicChanged>, ApiError> {
     let (request, input) = read(&api, request).await?;
     let step = TopicStep::Alter {
         partitions: input.partitions,
@@ -88,21 +83,18 @@ pub(crate) async fn alter(
     responses((status = 200, description = "The log entry that deleted the topic.", body = TopicChanged), ControlProblems),
 )]
 pub(crate) async fn delete(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let (request, step) = (
-        api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?,
-        TopicStep::Delete,
-    );
+) -> Result<Written<TopicChanged>, ApiError> {
+    let request = api.buffer(request, "a topic").await?;
+    let step = TopicStep::Delete;
     change(&api, request, ChangeTopic { topic, step }).await
 }
 
 async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
-    let input = parse(&request.body, "{\"partitions\", \"configs\"}")?;
+    let request = api.buffer_json(request, "a topic").await?;
+    let input = request.parse_json("{\"partitions\", \"configs\"}")?;
     Ok((request, input))
 }
 
@@ -114,8 +106,8 @@ fn configs(input: TopicRequest) -> BTreeMap<String, Option<String>> {
         .collect()
 }
 
-async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Response, ApiError> {
-    api.propose_and_respond(request, Body::ChangeTopic(change), false, |index| TopicChanged {
+async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Written<TopicChanged>, ApiError> {
+    api.commit(request, Body::ChangeTopic(change), false, |index| TopicChanged {
         index: index.0,
     })
     .await

@@ -35,11 +35,8 @@ impl Connection {
     /// Proposes a control entry on behalf of the client, so that the audit log attributes it to that client.
     pub(super) async fn control(&self, body: Body) -> Result<(), KafkaError> {
         let leader = self.broker.cluster.status().leader.ok_or(Code::REQUEST_TIMED_OUT)?;
-        match self
-            .broker
-            .propose(body.requested_by(self.client.principal.clone()), leader)
-            .await?
-        {
+        let body = body.requested_by(self.client.principal.clone());
+        match self.broker.propose(body, leader).await? {
             Decision::Done { .. } => Ok(()),
             other => Err(refusal(other)),
         }
@@ -67,13 +64,8 @@ impl Connection {
     }
 
     pub(super) async fn create_topics(&self, request: CreateTopics) -> CreateTopicsResponse {
-        let default_partitions = self
-            .broker
-            .cluster
-            .catalog()
-            .setting(Setting::TopicAutoPartitions)
-            .unwrap_or(0)
-            .max(1);
+        let configured = self.broker.cluster.catalog().setting(Setting::TopicAutoPartitions);
+        let default_partitions = configured.unwrap_or(0).max(1);
         let mut response = CreateTopicsResponse::default();
         for topic in request.topics {
             let partitions = match (topic.partitions, topic.assignments.len()) {

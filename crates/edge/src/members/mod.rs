@@ -3,11 +3,8 @@
 mod plan;
 mod render;
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{
     MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
 };
@@ -18,10 +15,7 @@ pub(crate) use self::render::show;
 use crate::codes::ApiError;
 use crate::http::error_sets::{AnyProblems, ControlProblems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// List members
 ///
@@ -30,7 +24,7 @@ use crate::service::Api;
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
     responses((status = 200, description = "The members, ordered by id.", body = MemberList), AnyProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
+pub(super) async fn list(api: Api) -> Json<MemberList> {
     let status = api.cluster.status();
     Json(MemberList {
         index: status.applied.0,
@@ -50,7 +44,7 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     request_body(content = MembersRequest, description = "The future voters.", example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The change's id.", body = Planned), ControlProblems),
 )]
-pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+pub(super) async fn change(api: Api, request: Request) -> Result<Written<Planned>, ApiError> {
     let (request, plan) = plan::read(&api, request).await?;
     api.propose_plan(request, Body::PlanMembers(plan)).await
 }
@@ -65,7 +59,7 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
         example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ControlProblems),
 )]
-pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
+pub(super) async fn dry_run(api: Api, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
     let (_, plan) = plan::read(&api, request).await?;
     let tolerance = api.cluster.fault_tolerance(Some(plan.clone())).await;
     let tolerance = tolerance?;
@@ -111,15 +105,12 @@ pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Re
     responses((status = 200, description = "The request was recorded.", body = MemberNoted), ControlProblems),
 )]
 pub(super) async fn update(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(member): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a member request")
-        .await?;
-    let what = match parse(&request.body, "{\"lead\": true} or {\"drained\": BOOL}")? {
+) -> Result<Written<MemberNoted>, ApiError> {
+    let request = api.buffer_json(request, "a member request").await?;
+    let what = match request.parse_json("{\"lead\": true} or {\"drained\": BOOL}")? {
         MemberRequest {
             lead: Some(true),
             drained: None,
@@ -140,6 +131,6 @@ pub(super) async fn update(
         return Err(ApiError::malformed("specify a member; the request had no effect"));
     };
     let note = Body::UpdateMember(UpdateMember { node, update: what });
-    api.propose_and_respond(request, note, true, |index| MemberNoted { index: index.0 })
+    api.commit(request, note, true, |index| MemberNoted { index: index.0 })
         .await
 }

@@ -7,19 +7,13 @@ use client::wire::{Code, MembersRequest};
 use machine::{Catalog, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers};
 
 use crate::codes::ApiError;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
 use crate::service::Api;
 
 /// Parses a membership request. Also returns the buffered request, so that it can be forwarded to the leader.
 pub(super) async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
-        .await?;
-    let requested: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
+    let request = api.buffer_json(request, "a membership change").await?;
+    let requested: MembersRequest = request.parse_json("{\"voters\": [names]}")?;
     let way = match (requested.one_step, requested.join_first) {
         (false, false) => PlanDirection::Joint,
         (true, false) => PlanDirection::OneStep,

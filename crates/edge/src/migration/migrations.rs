@@ -1,10 +1,7 @@
 //! `GET` and `POST /v1/migrations`, and `POST /v1/migrations/{migration}`: copying rows from another cluster.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{
     Code, MigrationList, MigrationRecord, MigrationRequest, MigrationRows, MigrationRowsTaken, MigrationSteered,
     MigrationStep, MigrationStreamRecord, MigrationTableRecord, Planned,
@@ -19,7 +16,7 @@ use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::Media;
 use crate::http::{check_numbers, media};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, ROWS_BODY_BYTES_MAX};
+use crate::limits::ROWS_BODY_BYTES_MAX;
 use crate::service::{Api, Call, RequestContext, Written};
 
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
@@ -30,7 +27,7 @@ problems!(MigrationProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused])
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
     responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<MigrationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let all = catalog.changes.iter().filter_map(|(id, change)| match &change.subject {
         Subject::Migration(migration) => Some(record(*id, change, migration)),
@@ -58,17 +55,10 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationLi
     })),
     responses((status = 200, description = "The migration's id.", body = client::wire::Planned), PlanProblems),
 )]
-pub(crate) async fn plan(
-    State(api): State<Arc<Api>>,
-    context: RequestContext,
-    request: Request,
-) -> Result<Written<Planned>, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a migration")
-        .await?;
+pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) -> Result<Written<Planned>, ApiError> {
+    let request = api.buffer_json(request, "a migration").await?;
     let form = "{\"from\": [addresses], \"application\", \"tables\", \"follow\", \"rows_per_second\", \"within_ms\"}";
-    let input = parse(&request.body, form)?;
+    let input = request.parse_json(form)?;
     service::plan_migration(&api, &context, Call { input, request }).await
 }
 
@@ -85,12 +75,12 @@ pub(crate) async fn plan(
     responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), MigrationProblems),
 )]
 pub(crate) async fn send_rows(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(id): UrlPath<u64>,
     request: Request,
 ) -> Result<Written<MigrationRowsTaken>, ApiError> {
     media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, ROWS_BODY_BYTES_MAX, "rows").await?;
+    let request = api.buffer_up_to(request, ROWS_BODY_BYTES_MAX, "rows").await?;
     let json = request.body.clone();
     let parsing = move || parse(&json, "{\"table\", \"rows\": [{\"key\", \"document\"}], \"all\"}");
     let input: MigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
@@ -107,13 +97,12 @@ pub(crate) async fn send_rows(
     responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), MigrationProblems),
 )]
 pub(crate) async fn control(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let requested: MigrationStep = parse(&request.body, "{\"paused\", \"rows_per_second\", \"skip\"}")?;
+) -> Result<Written<MigrationSteered>, ApiError> {
+    let request = api.buffer_json(request, "a step").await?;
+    let requested: MigrationStep = request.parse_json("{\"paused\", \"rows_per_second\", \"skip\"}")?;
     check_numbers([requested.rows_per_second])?;
     let body = Body::ControlMigration(ControlMigration {
         change: ChangeId(id),
@@ -122,20 +111,14 @@ pub(crate) async fn control(
         skip: requested.skip,
         source_error: None,
     });
-    api.propose_and_respond(request, body, true, |index| MigrationSteered { index: index.0 })
+    api.commit(request, body, true, |index| MigrationSteered { index: index.0 })
         .await
 }
 
 fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationRecord {
-    let Migration {
-        plan,
-        paused,
-        source_error,
-        tables,
-        streams,
-    } = migration;
-    let tables = plan.tables.iter().zip(tables);
-    let streams = plan.streams.iter().zip(streams);
+    let plan = &migration.plan;
+    let tables = plan.tables.iter().zip(&migration.tables);
+    let streams = plan.streams.iter().zip(&migration.streams);
     let last = change.history.last().filter(|_| change.stage.is_final());
     MigrationRecord {
         id: id.0,
@@ -145,9 +128,9 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
         cluster: plan.cluster.name(),
         follow: plan.follow,
         whole: plan.whole,
-        paused: *paused,
+        paused: migration.paused,
         rows_per_second: plan.rate,
-        trouble: Some(source_error.clone()).filter(|error| !error.is_empty()),
+        trouble: Some(migration.source_error.clone()).filter(|error| !error.is_empty()),
         tables: tables.map(|(spec, progress)| table_record(spec, progress)).collect(),
         streams: streams
             .map(|(name, progress)| MigrationStreamRecord {

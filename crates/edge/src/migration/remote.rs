@@ -30,21 +30,17 @@ pub(crate) async fn cluster_of(other: &Admin) -> Result<ClusterId, ApiError> {
 }
 
 pub(crate) fn remote_error(error: Error) -> ApiError {
-    match &error {
-        Error::Problem(problem) if problem.code == Code::UnknownApplication => ApiError::new(
-            Code::UnknownApplication,
-            format!("in the other cluster, {}; the request had no effect", problem.detail),
-        ),
-        Error::Unavailable(reason) => ApiError::new(
-            Code::ChangeRefused,
-            format!("the request to the other cluster failed: {reason}; this request had no effect"),
-        ),
-        _ => ApiError::new(
-            // The code is not retryable, because another node of this cluster would get the same result.
-            Code::ChangeRefused,
-            format!("the request to the other cluster failed: {error}; this request had no effect"),
-        ),
-    }
+    let reason = match error {
+        Error::Problem(problem) if problem.code == Code::UnknownApplication => {
+            let detail = format!("in the other cluster, {}; the request had no effect", problem.detail);
+            return ApiError::new(Code::UnknownApplication, detail);
+        }
+        Error::Unavailable(reason) => reason,
+        error => error.to_string(),
+    };
+    let detail = format!("the request to the other cluster failed: {reason}; this request had no effect");
+    // The code is not retryable, because another node of this cluster would get the same result.
+    ApiError::new(Code::ChangeRefused, detail)
 }
 
 /// Tells the source cluster that this cluster may take over from it.

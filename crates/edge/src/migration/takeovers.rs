@@ -1,10 +1,7 @@
 //! `POST /v1/takeovers`: this cluster takes over the clients of another cluster.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{Code, Planned, StepTaken, TakeoverList, TakeoverRecord, TakeoverRequest};
 use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
 
@@ -13,9 +10,6 @@ use crate::apps::changes;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::{Api, Call, RequestContext, Written};
 
 problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
@@ -25,7 +19,7 @@ problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
     get, path = "/v1/takeovers", tag = "migrations", operation_id = "list_takeovers",
     responses((status = 200, description = "The takeovers, sorted by id.", body = TakeoverList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<TakeoverList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let record = |(id, change): (&ChangeId, &Change)| {
         let Subject::Takeover(takeover) = &change.subject else {
@@ -61,16 +55,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
     request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
     responses((status = 200, description = "The change's id.", body = client::wire::Planned), ControlProblems),
 )]
-pub(crate) async fn plan(
-    State(api): State<Arc<Api>>,
-    context: RequestContext,
-    request: Request,
-) -> Result<Written<Planned>, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a takeover")
-        .await?;
-    let input: TakeoverRequest = parse(&request.body, "{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
+pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) -> Result<Written<Planned>, ApiError> {
+    let request = api.buffer_json(request, "a takeover").await?;
+    let input: TakeoverRequest = request.parse_json("{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
     service::plan_takeover(&api, &context, Call { input, request }).await
 }
 
@@ -84,13 +71,11 @@ pub(crate) async fn plan(
     responses((status = 200, description = "The log entry that forced the takeover.", body = StepTaken), ForceProblems),
 )]
 pub(crate) async fn force(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<StepTaken>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let catalog = api.fresh_catalog().await?.1;
     let takeover = catalog.takeover().filter(|(one, _)| one.0 == id);
     let from = takeover.map(|(_, takeover)| (takeover.plan.cluster, takeover.plan.from.clone()));
@@ -108,7 +93,7 @@ pub(crate) async fn force(
     let step = TakeoverStep::Open { fence, forced: true };
     let change = ChangeId(id);
     let body = Body::StepTakeover(StepTakeover { change, step });
-    api.propose_and_respond(request, body, false, |index| StepTaken {
+    api.commit(request, body, false, |index| StepTaken {
         change: id,
         index: index.0,
     })

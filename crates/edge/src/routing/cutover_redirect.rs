@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use client::wire::{Code, HERE_HEADER};
 use environment::timeout;
 
@@ -26,40 +26,40 @@ pub(crate) async fn route_to_serving_cluster(
     State(router): State<Arc<Router>>,
     mut request: Request,
     next: Next,
-) -> Response {
+) -> Result<Response, ApiError> {
     if is_local(request.headers()) || !successor::handles(request.uri().path()) {
-        return next.run(request).await;
+        return Ok(next.run(request).await);
     }
     if *request.method() != Method::GET {
         // A write that is handled locally waits in the log until it is decided which cluster serves.
         return if has_successor(&router) {
-            pass(&router, request).await
+            successor::forward(&router, request).await
         } else {
-            next.run(request).await
+            Ok(next.run(request).await)
         };
     }
     let allows_stale = !reads_data(request.uri().path()) || requests_stale_read(request.uri().query());
     loop {
-        if !allows_stale && let Err(refusal) = up_to_date(&router).await {
-            return refusal.into_response();
+        if !allows_stale {
+            up_to_date(&router).await?;
         }
         if has_successor(&router) {
-            return pass(&router, request).await;
+            return successor::forward(&router, request).await;
         }
         let service = &router.cluster.catalog().cluster.service;
         if !successor::is_possible(service) {
             let response = next.run(request).await;
             if !has_successor(&router) {
-                return response;
+                return Ok(response);
             }
             // This node lagged so much that it did not know about the successor when the read began.
             let message = "another cluster has taken over, so this cluster's data may be out of date: retry the read";
-            return ApiError::new(Code::Unavailable, message).into_response();
+            return Err(ApiError::new(Code::Unavailable, message));
         }
         let (fences, again) = (service.fences, clone_read_request(&request));
         let response = next.clone().run(request).await;
         if !has_successor(&router) && (allows_stale || router.cluster.catalog().cluster.service.is_latest(fences)) {
-            return response;
+            return Ok(response);
         }
         // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
         request = again;
@@ -68,11 +68,6 @@ pub(crate) async fn route_to_serving_cluster(
 
 fn has_successor(router: &Router) -> bool {
     router.cluster.catalog().cluster.service.successor().is_some()
-}
-
-async fn pass(router: &Router, request: Request) -> Response {
-    let passed = successor::forward(&router.environment, &router.cluster, request).await;
-    passed.unwrap_or_else(IntoResponse::into_response)
 }
 
 /// Clones a read request so that it can be retried.

@@ -12,9 +12,11 @@ use client::wire::{Code, HERE_HEADER, Problem, SEQUENCE_HEADER, SESSION_HEADER, 
 use client::{Begun, Error, Http, HttpRequest, HttpResponse, Lines, Options, Repeat};
 use environment::Environment;
 use machine::{Body, Caller, Catalog, Feature, Requester};
+use serde::de::DeserializeOwned;
 
 use super::proxy::{self, HOPS_HEADER};
 use crate::codes::ApiError;
+use crate::http::json;
 use crate::principal::{PRINCIPAL_HEADER, principal_of};
 use crate::telemetry::routes::TRACE_REQUESTED_BY_NODE;
 use crate::telemetry::{Parent, RequestTimings};
@@ -110,6 +112,19 @@ impl Forward {
         }
     }
 
+    /// Parses the body. `form` describes the expected JSON in error messages.
+    pub fn parse_json<T: DeserializeOwned>(&self, form: &str) -> Result<T, ApiError> {
+        json::parse(&self.body, form)
+    }
+
+    /// Parses an optional body. An empty body or `null` gives the default value.
+    pub fn parse_optional_json<T: DeserializeOwned + Default>(&self, form: &str) -> Result<T, ApiError> {
+        if self.body.is_empty() {
+            return Ok(T::default());
+        }
+        Ok(self.parse_json::<Option<T>>(form)?.unwrap_or_default())
+    }
+
     /// Returns the principal that sent the request.
     pub fn principal(&self) -> Requester {
         principal_of(&self.headers)
@@ -133,20 +148,11 @@ impl Forward {
     /// Returns a copy of the request for part of a batch, with that part's body and the sequence number of its first
     /// command.
     pub fn part(&self, body: Bytes, sequence: Option<u64>) -> Forward {
-        let mut headers = self.headers.clone();
+        let mut part = Forward { body, ..self.clone() };
         if let Some(sequence) = sequence {
-            headers.insert(HeaderName::from_static(SEQUENCE_HEADER), HeaderValue::from(sequence));
+            part.headers.insert(SEQUENCE_HEADER, sequence.into());
         }
-        Forward {
-            method: self.method.clone(),
-            target: self.target.clone(),
-            headers,
-            body,
-            from_peer: self.from_peer,
-            cluster_hops: self.cluster_hops,
-            targets_this_cluster: self.targets_this_cluster,
-            trace: self.trace.clone(),
-        }
+        part
     }
 
     /// Reconstructs the original request, so that it can be relayed in full.

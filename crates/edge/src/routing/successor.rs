@@ -1,15 +1,14 @@
 //! Forwards requests unchanged to the successor, which is the cluster that has taken over from this one.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::response::Response;
 use client::wire::Code;
 use environment::Environment;
-use machine::{Cluster, Fence, Service};
+use machine::{Fence, Service};
 
 use crate::codes::ApiError;
 use crate::routing::proxy::{self, Upstream};
+use crate::routing::router::Router;
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
 const LOCAL_PATHS: [&str; 17] = [
@@ -72,12 +71,8 @@ pub(crate) async fn connect(environment: &Environment, fence: &Fence) -> Result<
 }
 
 /// Proxies an HTTP request to the successor, streaming both the request and the response.
-pub(crate) async fn forward(
-    environment: &Environment,
-    cluster: &Arc<dyn Cluster>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let catalog = cluster.catalog();
+pub(crate) async fn forward(router: &Router, request: Request) -> Result<Response, ApiError> {
+    let (environment, catalog) = (&router.environment, router.cluster.catalog());
     let fence = catalog.cluster.service.successor().ok_or_else(proxy::forwarding_loop)?;
     proxy::request(environment, request, connect(environment, fence)).await
 }

@@ -1,41 +1,34 @@
 //! `/v1/access`: the authentication requirement, the caller's identity, permission checks and rejected clients.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderMap;
-use axum::response::Response;
 use client::wire::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
     RefusedRecord,
 };
 use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
 
-use crate::authenticator;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::principal::principal_of;
 use crate::routing::forward::Forward;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// Show the caller's identity and whether credentials are required
 #[utoipa::path(
     get, path = "/v1/access", tag = "access", operation_id = "show_access",
     responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), CatalogProblems),
 )]
-pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
+pub(crate) async fn show(api: Api, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let principal = principal_of(&headers);
     let groups = principal.caller.iter().flat_map(|caller| caller.groups.iter().cloned());
     Ok(Json(AccessInfo {
         index: index.0,
         required: catalog.cluster.access.required,
-        you: authenticator::name_of(&principal).to_owned(),
+        you: principal.name().to_owned(),
         groups: groups.collect(),
     }))
 }
@@ -49,12 +42,9 @@ pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
-pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
-    let requested: AccessRequest = parse(&request.body, "{\"required\"}")?;
+pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer_json(request, "this body").await?;
+    let requested: AccessRequest = request.parse_json("{\"required\"}")?;
     let credentials = requested.required;
     change(&api, request, ChangeAccess::Require { credentials }).await
 }
@@ -66,7 +56,7 @@ pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result
     responses((status = 200, description = "Whether the permission is granted, and by which role.", body = AccessCheck), CatalogProblems),
 )]
 pub(crate) async fn check(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<AccessCheckParameters>,
 ) -> Result<Json<AccessCheck>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
@@ -124,7 +114,7 @@ impl Parameters for AccessCheckParameters {
     get, path = "/v1/access/refused", tag = "access", operation_id = "list_refused",
     responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), CatalogProblems),
 )]
-pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
+pub(crate) async fn refused(api: Api) -> Json<RefusedList> {
     let listed = api.authenticator.transport.rejections.list().into_iter();
     let refused = listed.map(|(attempt, seen)| RefusedRecord {
         principal: attempt.name,
@@ -147,10 +137,8 @@ pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
     post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
     responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ControlProblems),
 )]
-pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+pub(crate) async fn recover(api: Api, request: Request) -> Result<Written<AccessRecovery>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let response = |index: machine::Index| {
         let catalog = api.cluster.catalog();
         let access = &catalog.cluster.access;
@@ -161,13 +149,16 @@ pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Re
             recovered: access.reclaimed,
         }
     };
-    api.propose_and_respond(request, Body::ChangeAccess(ChangeAccess::Recover), true, response)
+    api.commit(request, Body::ChangeAccess(ChangeAccess::Recover), true, response)
         .await
 }
 
 /// Proposes a change to tokens, roles or the authentication requirement.
-pub(crate) async fn change(api: &Api, request: Forward, requested: ChangeAccess) -> Result<Response, ApiError> {
+pub(crate) async fn change(
+    api: &Api,
+    request: Forward,
+    requested: ChangeAccess,
+) -> Result<Written<AccessChanged>, ApiError> {
     let response = |index: machine::Index| AccessChanged { index: index.0 };
-    api.propose_and_respond(request, Body::ChangeAccess(requested), true, response)
-        .await
+    api.commit(request, Body::ChangeAccess(requested), true, response).await
 }

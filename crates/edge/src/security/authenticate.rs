@@ -1,8 +1,6 @@
 //! Middleware that authenticates and authorizes every request. A request that becomes a log entry is authorized again
 //! when it is applied.
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
@@ -23,7 +21,7 @@ use crate::service::Api;
 
 /// Authenticates the caller, and rejects the request if the caller lacks permission.
 pub(crate) async fn sign_in(
-    State((api, table)): State<(Arc<Api>, RouteTable)>,
+    State((api, table)): State<(Api, RouteTable)>,
     mut request: Request,
     next: Next,
 ) -> Response {

@@ -6,12 +6,10 @@
 //! Apply checks every write again. It checks only the entry, however, so it cannot protect a handler that reads data or proposes
 //! several entries.
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use machine::manifest::is_name;
 use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Right};
@@ -38,22 +36,19 @@ pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &Authent
 
 /// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
 pub(crate) async fn authorize_locally(
-    State((api, table)): State<(Arc<Api>, RouteTable)>,
+    State((api, table)): State<(Api, RouteTable)>,
     request: Request,
     next: Next,
-) -> Response {
+) -> Result<Response, ApiError> {
     if !RoutePermission::of(table, &request).is_checked_locally() {
-        return next.run(request).await;
+        return Ok(next.run(request).await);
     }
     let (route, principal) = (RequestTarget::of(table, &request), principal_of(request.headers()));
     let caller = principal.caller.as_ref();
     let mut catalog = api.cluster.catalog();
     if !missing(&route, &catalog, caller).is_empty() {
         // This node may not have applied a grant, a change or a collection yet.
-        catalog = match api.fresh_catalog().await {
-            Ok((_, catalog)) => catalog,
-            Err(refusal) => return refusal.into_response(),
-        };
+        catalog = api.fresh_catalog().await?.1;
     }
     let missing = missing(&route, &catalog, caller);
     let Some(first) = missing.first() else {
@@ -64,7 +59,7 @@ pub(crate) async fn authorize_locally(
                 api.authenticator.record_denial(&principal, &permission.action());
             }
         }
-        return next.run(request).await;
+        return Ok(next.run(request).await);
     };
     let operation = audited_operation(route.requires, &missing);
     let mut body = Bytes::new();
@@ -72,7 +67,7 @@ pub(crate) async fn authorize_locally(
         // Programs send this request at startup to make sure that their collection exists.
         let name = route.collection().unwrap_or_default();
         if let Some(response) = collections::confirm_unchanged(&api, &catalog, name, request).await {
-            return response;
+            return Ok(response);
         }
     } else if let Some(operation) = operation {
         body = audit::read_body(&api, operation, request).await;
@@ -86,11 +81,9 @@ pub(crate) async fn authorize_locally(
             body,
             catalog: &catalog,
         };
-        if let Err(error) = rejection.record(&api).await {
-            return error.into_response();
-        }
+        rejection.record(&api).await?;
     }
-    authenticator::permission_error(&principal, &first.action()).into_response()
+    Err(authenticator::permission_error(&principal, &first.action()))
 }
 
 /// Returns the operation under which a request is recorded in the audit stream if the caller lacks the `missing` permissions.

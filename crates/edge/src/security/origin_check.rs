@@ -2,13 +2,12 @@
 //! machine must reject requests that another site makes through the developer's browser.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use client::wire::Code;
 
 use crate::authenticator::TransportInfo;
@@ -31,16 +30,14 @@ pub(crate) enum Recipient {
 }
 
 /// Middleware that rejects browser requests that another site initiated.
-pub(crate) async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(api: Api, request: Request, next: Next) -> Result<Response, ApiError> {
     let is_node = |host: &str| {
         let catalog = api.cluster.catalog();
         let mut nodes = catalog.cluster.nodes.values();
         nodes.any(|node| is_host_of(host, &node.http_address))
     };
-    match check(&request, Recipient::Node, &api.allowed_hosts, is_node) {
-        Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.into_response(),
-    }
+    check(&request, Recipient::Node, &api.allowed_hosts, is_node)?;
+    Ok(next.run(request).await)
 }
 
 /// Validates a request's origin. See [`OriginInfo::check`] for the parameters.

@@ -1,11 +1,9 @@
 //! `/v1/roles`: roles, their grants and their holders.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{AccessChanged, Code, RoleList, RoleRecord, RoleRequest};
 use machine::{Access, BUILT_IN, ChangeAccess, Feature, Grant, Holder};
 
@@ -13,17 +11,14 @@ use super::access::change;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// List roles
 #[utoipa::path(
     get, path = "/v1/roles", tag = "access", operation_id = "list_roles",
     responses((status = 200, description = "The roles, with their grants and holders.", body = RoleList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<RoleList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let access = &catalog.cluster.access;
     let own = access.roles.keys().map(String::as_str);
@@ -55,13 +50,12 @@ fn show(access: &Access, name: &str) -> RoleRecord {
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn set(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a role").await?;
-    let requested: RoleRequest = parse(&request.body, "{\"grants\"}")?;
+) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer_json(request, "a role").await?;
+    let requested: RoleRequest = request.parse_json("{\"grants\"}")?;
     let grants: Result<BTreeSet<Grant>, _> = requested.grants.iter().map(|grant| grant.parse()).collect();
     let grants = grants.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))?;
     if let Some(grant) = grants.iter().find(|grant| grant.is_per_collection())
@@ -85,13 +79,11 @@ pub(crate) async fn set(
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn remove(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     change(&api, request, ChangeAccess::RemoveRole { role }).await
 }
 
@@ -101,13 +93,11 @@ pub(crate) async fn remove(
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn grant(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let to = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Give { to, role }).await
 }
@@ -118,13 +108,11 @@ pub(crate) async fn grant(
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn revoke(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let from = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Take { from, role }).await
 }

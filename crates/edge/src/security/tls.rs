@@ -1,20 +1,14 @@
 //! `/v1/tls`: shows and changes the cluster's TLS settings.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{CertificateRecord, PlaintextClient, Planned, TlsInfo, TlsRequest};
 use credentials::Certificate;
 use machine::{Body, Digest, PlanSecurity, Security};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// Get the TLS settings
 ///
@@ -23,7 +17,7 @@ use crate::service::Api;
     get, path = "/v1/tls", tag = "access", operation_id = "show_tls",
     responses((status = 200, description = "The settings and the node's certificate.", body = TlsInfo), CatalogProblems),
 )]
-pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, ApiError> {
+pub(crate) async fn show(api: Api) -> Result<Json<TlsInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let reloader = api.authenticator.tls();
     let only = environment::Security {
@@ -66,12 +60,9 @@ fn record(certificate: &Certificate) -> CertificateRecord {
     request_body(content = TlsRequest, description = "The setting to change.", example = json!({"only": true})),
     responses((status = 200, description = "The change's id.", body = Planned), ControlProblems),
 )]
-pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
-    let input: TlsRequest = parse(&request.body, "{\"only\"}, {\"trust\"} or {\"distrust\"}")?;
+pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>, ApiError> {
+    let request = api.buffer_json(request, "this body").await?;
+    let input: TlsRequest = request.parse_json("{\"only\"}, {\"trust\"} or {\"distrust\"}")?;
     let (_, catalog) = api.fresh_catalog().await?;
     let finalize = input.finalize;
     let security = updated_security(catalog.cluster.security.clone(), input)?;

@@ -1,10 +1,7 @@
 //! `/v1/tokens`: the tokens with which clients authenticate.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{AccessChanged, Code, TokenList, TokenMade, TokenRecord, TokenRequest};
 use credentials::{TokenText, scram};
 use machine::{Body, ChangeAccess, Digest, ScramKeys, TimeMs, TokenId};
@@ -13,10 +10,7 @@ use super::access::change;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// List tokens
 ///
@@ -25,7 +19,7 @@ use crate::service::Api;
     get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
     responses((status = 200, description = "The tokens, sorted by principal.", body = TokenList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<TokenList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let tokens = catalog.cluster.access.tokens.iter().map(|(id, token)| TokenRecord {
         id: id.to_string(),
@@ -46,12 +40,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     request_body(content = TokenRequest, description = "The token's principal, roles and expiry time.", example = json!({"principal": "ada", "roles": ["client"]})),
     responses((status = 200, description = "The token.", body = TokenMade), ControlProblems),
 )]
-pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
-    let input: TokenRequest = parse(&request.body, "{\"principal\", \"roles\", \"expires_at_ms\"}")?;
+pub(crate) async fn create(api: Api, request: Request) -> Result<Written<TokenMade>, ApiError> {
+    let request = api.buffer_json(request, "this body").await?;
+    let input: TokenRequest = request.parse_json("{\"principal\", \"roles\", \"expires_at_ms\"}")?;
     let token = TokenText::make(api.cluster.status().cluster.0, &*api.environment.chance);
     let hash = Digest(token.hash());
     let keys = scram::Keys::of(&input.principal, &token.reveal());
@@ -70,8 +61,7 @@ pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Res
         token: token.reveal(),
         id: TokenId::of(&hash).to_string(),
     };
-    api.propose_and_respond(request, Body::ChangeAccess(add), true, response)
-        .await
+    api.commit(request, Body::ChangeAccess(add), true, response).await
 }
 
 /// Revoke a token
@@ -83,13 +73,11 @@ pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Res
     responses((status = 200, description = "The log entry that revoked the token.", body = AccessChanged), ControlProblems),
 )]
 pub(crate) async fn revoke(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(token): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<AccessChanged>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let unknown = || {
         let message = format!("{token:?} is not a token id: `GET /v1/tokens` lists them; nothing was done");
         ApiError::new(Code::ChangeRefused, message)

@@ -2,10 +2,11 @@
 //! still served, because a supervisor would otherwise restart a node that is merely busy.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use environment::channel::{OwnedSemaphorePermit, Semaphore};
 use futures::FutureExt;
+use parking_lot::Mutex;
 
 use super::stop::Stop;
 use crate::limits::{OPERATORS_MAX, WAITING_MAX};
@@ -103,7 +104,7 @@ impl ConnectionSlots {
                 let _ = slot.permit.set(permit);
             }
             Err(_) => {
-                let mut waiting = self.waiting();
+                let mut waiting = self.waiting.lock();
                 waiting.push_back(slot.evicted.clone());
                 if waiting.len() >= self.waiting_max as usize
                     && let Some(oldest) = waiting.pop_front()
@@ -115,12 +116,8 @@ impl ConnectionSlots {
         slot
     }
 
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<Stop>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn dequeue(&self, slot: &Stop) {
-        self.waiting().retain(|waiting| !waiting.ptr_eq(slot));
+        self.waiting.lock().retain(|waiting| !waiting.ptr_eq(slot));
     }
 }
 

@@ -1,24 +1,28 @@
 //! The state that all handlers and services share, and their access to the cluster.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::ops::Deref;
 use std::sync::Arc;
 
-use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
-use client::wire::{self, Code};
-use environment::channel::Semaphore;
+use axum::extract::{FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::response::Response;
+use client::wire::{self, Code, Planned};
+use environment::channel::{Semaphore, oneshot};
 use environment::{Environment, timeout};
 use machine::{
     Action, Body, Catalog, Cluster, DOCUMENTS, Decision, Index, MeterNumber, Pending, ReadError, ReadResponse,
-    RegisterNode, Requester, TimeMs,
+    RegisterNode, Requester, SubmitError, TimeMs,
 };
-use serde::Serialize;
 
-use super::body;
+use super::body::BodyOptions;
+use super::{Written, body};
 use crate::authenticator::{self, Authenticator};
 use crate::codes::{self, ApiError};
-use crate::http::{index_of, write_response};
-use crate::limits::{self, Limits};
+use crate::http::media::Media;
+use crate::http::{index_of, media};
+use crate::limits::{self, DOCUMENT_BODY_BYTES_MAX, Limits};
 use crate::routing::access_cutover;
 use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed, Router};
@@ -26,8 +30,27 @@ use crate::server::stop::Stop;
 use crate::server::workers::Workers;
 use crate::service::embedded::{Documents, ModuleCheck, ProgramCheck};
 
-/// The state shared by all HTTP handlers.
-pub(crate) struct Api {
+/// A handle to the state that all HTTP handlers share. A handler receives it as an extractor.
+#[derive(Clone)]
+pub(crate) struct Api(pub Arc<ApiState>);
+
+impl Deref for Api {
+    type Target = ApiState;
+
+    fn deref(&self) -> &ApiState {
+        &self.0
+    }
+}
+
+impl FromRequestParts<Api> for Api {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut Parts, api: &Api) -> Result<Api, Infallible> {
+        Ok(api.clone())
+    }
+}
+
+pub(crate) struct ApiState {
     pub(crate) environment: Environment,
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) router: Arc<Router>,
@@ -49,23 +72,29 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// Buffers a write request, so that it can be handled locally or forwarded.
-    pub(crate) async fn buffer_request(
+    /// Buffers a write request, so that it can be handled locally or forwarded. `what` describes its body in errors.
+    pub(crate) async fn buffer(&self, request: Request, what: &str) -> Result<Forward, ApiError> {
+        self.buffer_up_to(request, DOCUMENT_BODY_BYTES_MAX, what).await
+    }
+
+    /// Like [`Api::buffer`], but first rejects a media type other than JSON.
+    pub(crate) async fn buffer_json(&self, request: Request, what: &str) -> Result<Forward, ApiError> {
+        media::check_media(request.headers(), Media::Json)?;
+        self.buffer(request, what).await
+    }
+
+    /// Like [`Api::buffer`], but with another size limit.
+    pub(crate) async fn buffer_up_to(
         &self,
         request: Request,
         bytes_max: usize,
         what: &str,
     ) -> Result<Forward, ApiError> {
         let as_is = false;
-        self.buffer_request_with(request, body::BodyOptions { bytes_max, what, as_is })
-            .await
+        self.buffer_with(request, BodyOptions { bytes_max, what, as_is }).await
     }
 
-    pub(crate) async fn buffer_request_with(
-        &self,
-        request: Request,
-        expected: body::BodyOptions<'_>,
-    ) -> Result<Forward, ApiError> {
+    pub(crate) async fn buffer_with(&self, request: Request, expected: BodyOptions<'_>) -> Result<Forward, ApiError> {
         let (parts, body) = request.into_parts();
         let body = body::read(self, &parts.headers, body, expected).await?;
         Ok(Forward::new(&parts, body))
@@ -80,12 +109,8 @@ impl Api {
     ) -> Result<Routed<Decision>, ApiError> {
         self.authenticator
             .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
-        let work = PendingWrite {
-            bytes: request.body.len(),
-            repeatable,
-            time_max: self.limits.request_time_max,
-            request,
-        };
+        let bytes = request.body.len();
+        let work = self.pending_write(request, bytes, repeatable);
         // Read the catalog on every attempt, because a newly started node may not know the cluster's level yet.
         let propose = || async {
             let body = work.request.attribute(body.clone(), &self.cluster.catalog());
@@ -96,51 +121,62 @@ impl Api {
                 proposal.await
             }
         };
-        let routed = self.router.route(&work, propose).await?;
-        match routed {
+        match self.router.route(&work, propose).await? {
             Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
             Routed::Local(decision) => Ok(Routed::Local(decision)),
             Routed::Remote(response) => {
-                self.wait_for_forwarded(index_of(response.headers())).await;
+                self.wait_for_forwarded(&response).await;
                 Ok(Routed::Remote(response))
             }
         }
     }
 
-    /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and builds the
-    /// response from its index with `respond`.
-    pub(crate) async fn propose_and_respond<T: Serialize>(
+    /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and then builds the
+    /// result from its index.
+    pub(crate) async fn commit<T>(
         &self,
         request: Forward,
         body: Body,
         repeatable: bool,
-        respond: impl FnOnce(Index) -> T,
-    ) -> Result<Response, ApiError> {
-        let written = crate::service::propose(self, request, body, repeatable, respond).await;
-        written.map(IntoResponse::into_response)
+        result: impl FnOnce(Index) -> T,
+    ) -> Result<Written<T>, ApiError> {
+        match self.propose(request, body, repeatable).await? {
+            Routed::Local(Decision::Done { index }) => {
+                self.wait_for_applied(index).await;
+                Ok(Written::Applied(index, result(index)))
+            }
+            Routed::Local(decision) => Err(codes::unexpected(&decision)),
+            Routed::Remote(response) => Ok(Written::Forwarded(response)),
+        }
     }
 
-    /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
-    /// plan would conflict with the first.
-    pub(crate) async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
-        let written = crate::service::propose_plan(self, request, body).await;
-        written.map(IntoResponse::into_response)
+    /// Proposes the plan of a change. The proposal is not retried, because a second plan would conflict with the first.
+    pub(crate) async fn propose_plan(&self, request: Forward, body: Body) -> Result<Written<Planned>, ApiError> {
+        match self.propose(request, body, false).await? {
+            Routed::Local(Decision::Planned(change)) => {
+                let index = Index(change.0);
+                self.wait_for_applied(index).await;
+                Ok(Written::Applied(index, Planned { change: change.0 }))
+            }
+            Routed::Local(decision) => Err(codes::unexpected(&decision)),
+            Routed::Remote(response) => Ok(Written::Forwarded(response)),
+        }
     }
 
-    /// Proposes node registrations until `next` returns none, and then responds like [`Api::propose_and_respond`]. `next` is
+    /// Proposes node registrations until `next` returns none, and then responds like [`Api::commit`]. `next` is
     /// reevaluated after each entry, because other nodes may register concurrently.
-    pub(crate) async fn propose_registrations<T: Serialize>(
+    pub(crate) async fn propose_registrations<T>(
         &self,
         request: Forward,
         next: impl Fn(&Catalog) -> Vec<RegisterNode>,
         respond: impl FnOnce(Index) -> T,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Written<T>, ApiError> {
         let mut proposed = BTreeSet::new();
         loop {
             // A registration does not report its index, so use the catalog's index, which is at least as high.
             let (index, catalog) = self.fresh_catalog().await?;
             let Some(node) = next(&catalog).pop() else {
-                return Ok(write_response(index, respond(index)));
+                return Ok(Written::Applied(index, respond(index)));
             };
             if !proposed.insert(node.nonce) {
                 let detail = format!(
@@ -151,7 +187,7 @@ impl Api {
             }
             let registered = self.propose(request.clone(), Body::RegisterNode(node), true);
             if let Routed::Remote(response) = registered.await? {
-                return Ok(response);
+                return Ok(Written::Forwarded(response));
             }
         }
     }
@@ -191,10 +227,46 @@ impl Api {
     }
 
     /// Waits briefly until this node has applied the entry that the leader's response refers to.
-    pub(crate) async fn wait_for_forwarded(&self, decided: Option<Index>) {
-        if let Some(index) = decided {
+    pub(crate) async fn wait_for_forwarded(&self, response: &Response) {
+        if let Some(index) = index_of(response.headers()) {
             self.wait_for_applied(index).await;
         }
+    }
+
+    /// Prepares a write of `bytes` for routing, with the default timeout.
+    pub(crate) fn pending_write(&self, request: Forward, bytes: usize, repeatable: bool) -> PendingWrite {
+        PendingWrite {
+            bytes,
+            repeatable,
+            time_max: self.limits.request_time_max,
+            request,
+        }
+    }
+
+    /// Waits for one of the `permits`. If none becomes free in time, fails with `overloaded` for the given reason.
+    pub(crate) async fn acquire<'a>(
+        &self,
+        permits: &'a Semaphore,
+        reason: &str,
+    ) -> Result<impl Sized + use<'a>, ApiError> {
+        match timeout(&self.environment, self.limits.hold_max, permits.acquire()).await {
+            Ok(Ok(permit)) => Ok(permit),
+            Ok(Err(_)) | Err(_) => Err(SubmitError::Overloaded(reason.to_owned()).into()),
+        }
+    }
+
+    /// Runs CPU-intensive work on its own thread. Returns `None` if the thread ends without a result.
+    pub(crate) async fn run_on_thread<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, receiver) = oneshot::channel();
+        self.environment.spawn_worker(name, async move {
+            // A send error means that the client has disconnected.
+            let _ = sender.send(work());
+        });
+        receiver.await.ok()
     }
 
     /// Estimates the current log time without reading the log. The estimate is used to display durations.

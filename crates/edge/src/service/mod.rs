@@ -13,6 +13,7 @@
 mod api;
 pub(crate) mod body;
 pub(crate) mod embedded;
+mod rows;
 
 use std::convert::Infallible;
 
@@ -23,18 +24,18 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use client::wire::{Code, Planned, SEQUENCE_HEADER, SESSION_HEADER};
+use client::wire::{Code, SEQUENCE_HEADER, SESSION_HEADER};
 use machine::limits::COMMAND_BYTES_MAX;
-use machine::{Body, Decision, IdempotencyKey, Index, Requester, Sequence, SessionId};
+use machine::{IdempotencyKey, Index, Requester, Sequence, SessionId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::api::{Api, Now};
-use crate::codes::{self, ApiError};
-use crate::http::{NUMBER_MAX, write_response};
+pub(crate) use self::api::{Api, ApiState, Now};
+pub(crate) use self::rows::Scan;
+use crate::codes::ApiError;
+use crate::http::{INDEX_HEADER, NUMBER_MAX};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::routing::forward::Forward;
-use crate::routing::router::Routed;
 
 /// The largest forwarded response that is decoded: a reply of the maximum size, in base64, with its envelope.
 const RESPONSE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
@@ -160,7 +161,7 @@ impl Encoded {
 pub(crate) enum Written<T> {
     /// The result of the entry at this index.
     Applied(Index, T),
-    /// The requested state already existed, so no entry was written.
+    /// No entry was written, because the requested state already existed or the request was a dry run.
     Unchanged(T),
     /// The response of the node to which the call was forwarded. It may be an error.
     Forwarded(Response),
@@ -191,44 +192,14 @@ fn unreadable(error: impl std::fmt::Display) -> ApiError {
 impl<T: Serialize> IntoResponse for Written<T> {
     fn into_response(self) -> Response {
         match self {
-            Written::Applied(index, value) => write_response(index, value),
+            Written::Applied(index, value) => {
+                ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(value)).into_response()
+            }
             Written::Unchanged(value) => Json(value).into_response(),
             // Relay the response without decoding it, to retain the leader's headers and any fields that a later
             // release added.
             Written::Forwarded(response) => response,
         }
-    }
-}
-
-/// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and then builds the
-/// result from its index.
-pub(crate) async fn propose<T>(
-    api: &Api,
-    request: Forward,
-    body: Body,
-    repeatable: bool,
-    result: impl FnOnce(Index) -> T,
-) -> Result<Written<T>, ApiError> {
-    match api.propose(request, body, repeatable).await? {
-        Routed::Local(Decision::Done { index }) => {
-            api.wait_for_applied(index).await;
-            Ok(Written::Applied(index, result(index)))
-        }
-        Routed::Local(decision) => Err(codes::unexpected(&decision)),
-        Routed::Remote(response) => Ok(Written::Forwarded(response)),
-    }
-}
-
-/// Proposes the plan of a change. The proposal is not retried, because a second plan would conflict with the first.
-pub(crate) async fn propose_plan(api: &Api, request: Forward, body: Body) -> Result<Written<Planned>, ApiError> {
-    match api.propose(request, body, false).await? {
-        Routed::Local(Decision::Planned(change)) => {
-            let index = Index(change.0);
-            api.wait_for_applied(index).await;
-            Ok(Written::Applied(index, Planned { change: change.0 }))
-        }
-        Routed::Local(decision) => Err(codes::unexpected(&decision)),
-        Routed::Remote(response) => Ok(Written::Forwarded(response)),
     }
 }
 
@@ -272,6 +243,7 @@ mod tests {
     use super::*;
     use crate::principal::PRINCIPAL_HEADER;
     use crate::routing::forward::FORWARDED_HEADER;
+    use client::wire::Planned;
 
     struct Example(String, Option<IdempotencyKey>);
 
@@ -335,7 +307,10 @@ mod tests {
     async fn forwarded_response_is_decoded() {
         let decode = |response: Response| Written::<Planned>::Forwarded(response).into_result();
         let planned = Planned { change: 5 };
-        assert_eq!(decode(write_response(Index(5), planned)).await, Ok(planned));
+        assert_eq!(
+            decode(Written::Applied(Index(5), planned).into_response()).await,
+            Ok(planned)
+        );
         let error = ApiError::new(Code::ChangeRefused, "no").at(Index(5));
         assert_eq!(decode(error.clone().into_response()).await, Err(error));
         let garbled = decode("{".into_response()).await;

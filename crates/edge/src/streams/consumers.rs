@@ -1,10 +1,7 @@
 //! `GET /v1/consumers`, `GET|PUT|DELETE /v1/streams/{stream}/consumers/{name}`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{
     Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
     ConsumerRemoved, PinRequest,
@@ -16,9 +13,7 @@ use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery};
-use crate::http::json::parse;
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(
@@ -45,7 +40,7 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
     responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), BarrierProblems),
 )]
 pub(crate) async fn list(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerList>, ApiError> {
     let index = api.read_barrier(consistency(parameters.consistency)).await?;
@@ -70,7 +65,7 @@ pub(crate) async fn list(
     responses((status = 200, description = "The consumer's offset and lag.", body = ConsumerRecord), ShowProblems),
 )]
 pub(crate) async fn show(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerRecord>, ApiError> {
@@ -91,12 +86,12 @@ pub(crate) async fn show(
     responses((status = 200, description = "The offset was committed.", body = ConsumerCommitted), CommitProblems),
 )]
 pub(crate) async fn commit(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a commit").await?;
-    let requested: CommitRequest = parse(&request.body, "a commit, {\"offset\", \"expected\", \"reset\"}")?;
+) -> Result<Written<ConsumerCommitted>, ApiError> {
+    let request = api.buffer(request, "a commit").await?;
+    let requested: CommitRequest = request.parse_json("a commit, {\"offset\", \"expected\", \"reset\"}")?;
     let body = Body::CommitConsumer(CommitConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
@@ -106,7 +101,7 @@ pub(crate) async fn commit(
     });
     // A commit is idempotent, except for an unconditional reset, whose retry could undo a commit made in between.
     let repeatable = !requested.reset || requested.expected.is_some();
-    api.propose_and_respond(request, body, repeatable, |index| ConsumerCommitted {
+    api.commit(request, body, repeatable, |index| ConsumerCommitted {
         stream,
         name,
         offset: requested.offset,
@@ -126,18 +121,18 @@ pub(crate) async fn commit(
     responses((status = 200, description = "The consumer is pinned.", body = ConsumerPinned), PinProblems),
 )]
 pub(crate) async fn pin(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a pin").await?;
-    let requested: PinRequest = parse(&request.body, "a pin, {\"event_version\"}")?;
+) -> Result<Written<ConsumerPinned>, ApiError> {
+    let request = api.buffer(request, "a pin").await?;
+    let requested: PinRequest = request.parse_json("a pin, {\"event_version\"}")?;
     let body = Body::PinConsumer(PinConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
         version: requested.event_version,
     });
-    api.propose_and_respond(request, body, true, |index| ConsumerPinned {
+    api.commit(request, body, true, |index| ConsumerPinned {
         stream,
         name,
         event_version: requested.event_version,
@@ -152,19 +147,17 @@ pub(crate) async fn pin(
     responses((status = 200, description = "The consumer was removed.", body = ConsumerRemoved), RemoveProblems),
 )]
 pub(crate) async fn remove(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<ConsumerRemoved>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let body = Body::RemoveConsumer(RemoveConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
     });
     // Do not retry: a second removal would fail because the first one succeeded.
-    api.propose_and_respond(request, body, false, |index| ConsumerRemoved {
+    api.commit(request, body, false, |index| ConsumerRemoved {
         stream,
         name,
         index: index.0,

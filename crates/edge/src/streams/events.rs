@@ -1,7 +1,5 @@
 //! Streaming response bodies for events, either as JSON records or as record batches in their stored format.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use client::wire::{EventRecord, heartbeat};
 use environment::timeout;
@@ -14,7 +12,7 @@ use crate::service::Api;
 
 /// The part of a stream that remains to be sent.
 pub(crate) struct Span {
-    pub api: Arc<Api>,
+    pub api: Api,
     pub stream: String,
     pub next: Offset,
     /// The maximum number of events that may still be sent.

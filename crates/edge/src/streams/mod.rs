@@ -4,10 +4,8 @@ pub(crate) mod consumers;
 pub(crate) mod events;
 mod service;
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::wire::{
@@ -20,9 +18,8 @@ use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, BarrierProblems, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed::{self, FeedFormat, last_event_id};
-use crate::http::json::parse;
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
-use crate::service::Api;
+use crate::limits::EVENT_PAGE_BYTES;
+use crate::service::{Api, Written};
 use events::Span;
 
 impl Parameters for EventsParameters {
@@ -39,7 +36,7 @@ impl Parameters for EventsParameters {
     responses((status = 200, description = "The streams, sorted by name.", body = StreamList), BarrierProblems),
 )]
 pub(super) async fn list(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<StreamList>, ApiError> {
     let index = api
@@ -90,7 +87,7 @@ problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
     ),
 )]
 pub(super) async fn read(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(stream): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<EventsParameters>,
     headers: HeaderMap,
@@ -154,18 +151,16 @@ pub(super) async fn read(
     responses((status = 200, description = "The stream now starts at or after that offset.", body = StreamTrimmed), TrimProblems),
 )]
 pub(super) async fn trim(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(stream): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a trim request")
-        .await?;
-    let input: TrimRequest = parse(&request.body, "a trim request, {\"before\"}")?;
+) -> Result<Written<StreamTrimmed>, ApiError> {
+    let request = api.buffer(request, "a trim request").await?;
+    let input: TrimRequest = request.parse_json("a trim request, {\"before\"}")?;
     let body = Body::TrimStreams(TrimStreams {
         starts: [(stream.clone(), Offset(input.before))].into(),
     });
-    api.propose_and_respond(request, body, true, |index| StreamTrimmed {
+    api.commit(request, body, true, |index| StreamTrimmed {
         stream,
         before: input.before,
         index: index.0,

@@ -1,19 +1,13 @@
 //! `POST /v1/apps/{app}/conversion`, and progress records for row conversions.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
-use axum::response::Response;
+use axum::extract::Request;
 use client::wire::{ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
 use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, Unconverted};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::ControlProblems;
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::service::Api;
+use crate::service::{Api, Written};
 
 /// Pause, resume or throttle row conversion
 ///
@@ -25,21 +19,18 @@ use crate::service::Api;
     responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), ControlProblems),
 )]
 pub(crate) async fn control(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a conversion")
-        .await?;
-    let requested: ConversionRequest = parse(&request.body, "{\"paused\", \"rows_per_second\"}")?;
+) -> Result<Written<ConversionSteered>, ApiError> {
+    let request = api.buffer_json(request, "a conversion").await?;
+    let requested: ConversionRequest = request.parse_json("{\"paused\", \"rows_per_second\"}")?;
     let body = Body::ControlConversion(ControlConversion {
         application,
         paused: requested.paused,
         rate: requested.rows_per_second,
     });
-    api.propose_and_respond(request, body, true, |index| ConversionSteered { index: index.0 })
+    api.commit(request, body, true, |index| ConversionSteered { index: index.0 })
         .await
 }
 

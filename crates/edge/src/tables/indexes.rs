@@ -1,9 +1,6 @@
 //! `GET /v1/apps/{app}/tables/{table}/indexes/{index}/rows`
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use client::wire::{Code, IndexRecord, IndexRowsParameters, Rows};
 use machine::Catalog;
 
@@ -46,11 +43,11 @@ impl Parameters for IndexRowsParameters {
     responses((status = 200, description = "One page of rows.", body = Rows), RowsProblems),
 )]
 pub(crate) async fn rows(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table, index)): UrlPath<(String, String, String)>,
     UrlQuery(parameters): UrlQuery<IndexRowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
-    let page = service::scan_index(&api, application, &table, &index, &parameters);
+    let page = service::scan_index(&api, &application, &table, &index, &parameters);
     page.await.map(Json)
 }
 

@@ -9,25 +9,22 @@ pub(crate) mod spec;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::State;
 use axum::http::Uri;
 use bytes::Bytes;
 use client::wire::{
     Code, ConsistencyParameter, RangeDigest, RangeParameters, RowAnswer, Rows, RowsParameters, TableList,
 };
 use machine::limits::SCAN_ROWS_MAX;
-use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
+use machine::{Consistency, RowHash, Shape, TableId};
 
-use self::service::{after_prefix, plain};
-use crate::codes::{self, ApiError};
-use crate::http::cursor::Range;
+use self::service::plain;
+use crate::codes::ApiError;
+use crate::http::cursor::{Range, after_prefix};
 use crate::http::error_sets::{ANY, READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
 use crate::http::{consistency, cursor};
-use crate::service::Api;
+use crate::service::{Api, Scan};
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 problems!(RowProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
@@ -52,10 +49,7 @@ impl Parameters for ConsistencyParameter {
     get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
     responses((status = 200, description = "The tables that the manifest declares.", body = TableList), ListProblems),
 )]
-pub(super) async fn list(
-    State(api): State<Arc<Api>>,
-    UrlPath(application): UrlPath<String>,
-) -> Result<Json<TableList>, ApiError> {
+pub(super) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Result<Json<TableList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     match catalog.active_version(&application) {
         Some(version) => {
@@ -85,12 +79,12 @@ pub(super) async fn list(
     responses((status = 200, description = "The row.", body = RowAnswer), RowProblems),
 )]
 pub(super) async fn row(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<RowAnswer>, ApiError> {
     let (application, table, key) = row_path(&uri);
-    let row = service::row(&api, application, table, key, consistency(parameters.consistency));
+    let row = service::row(&api, &application, &table, key, consistency(parameters.consistency));
     row.await.map(Json)
 }
 
@@ -112,12 +106,12 @@ pub(crate) fn row_path(uri: &Uri) -> (String, String, Bytes) {
     responses((status = 200, description = "The page.", body = Rows), RowsProblems),
 )]
 pub(super) async fn rows(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<RowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
-    let page = service::scan(&api, application, table, range(&uri), &parameters);
+    let page = service::scan(&api, &application, &table, range(&uri), &parameters);
     page.await.map(Json)
 }
 
@@ -131,38 +125,28 @@ pub(super) async fn rows(
     responses((status = 200, description = "The digest of the range.", body = RangeDigest), RowsProblems),
 )]
 pub(super) async fn digest(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<RangeParameters>,
 ) -> Result<Json<RangeDigest>, ApiError> {
-    let all = || Range {
-        start: Bytes::new(),
-        end: None,
-    };
     let key_after = |cursor: &Option<String>| match cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
-        Some(cursor) => cursor::remaining_range(cursor, all(), false).map(|range| Some(range.start)),
+        Some(cursor) => cursor::remaining_range(cursor, Range::default(), false).map(|range| Some(range.start)),
         None => Ok(None),
     };
-    let read = Read::Scan {
-        application,
-        table: plain(table)?,
+    let table = plain(&table)?;
+    let range = Range {
         start: key_after(&parameters.cursor)?.unwrap_or_default(),
         end: key_after(&parameters.until)?,
-        limit: SCAN_ROWS_MAX,
-        reverse: false,
     };
-    let result = api.read(read, Consistency::Linearizable).await?;
-    let ReadValue::Pairs { pairs, more } = result.value else {
-        return Err(codes::wrong_value());
-    };
-    let next = pairs.last().filter(|_| more).map(|(last, _)| cursor::at(last, false));
-    let rows = pairs.len() as u64;
-    let sum = pairs.into_iter().fold(0_u128, |sum, (key, document)| {
+    let scan = Scan::new(&application, table, range, SCAN_ROWS_MAX);
+    let page = api.scan(scan, Consistency::Linearizable).await?;
+    let (next, rows) = (page.next_cursor(), page.pairs.len() as u64);
+    let sum = page.pairs.into_iter().fold(0_u128, |sum, (key, document)| {
         let shape = Shape(0);
         sum.wrapping_add(RowHash::of(TableId(0), &key, &machine::Row { shape, document }).number())
     });
     Ok(Json(RangeDigest {
-        index: result.index.0,
+        index: page.index.0,
         rows,
         digest: format!("{sum:032x}"),
         next,

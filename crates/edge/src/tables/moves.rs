@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use client::wire::{Check, MoveRecord, Verdict};
 use machine::limits::{CONVERSION_RATE_DEFAULT, SCAN_ROWS_MAX};
-use machine::{Catalog, PlanApplication, Read, ReadValue};
+use machine::{Catalog, PlanApplication};
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
+use crate::http::cursor::Range;
 use crate::limits::MOVE_COUNT_TIME_MAX;
-use crate::service::Api;
+use crate::service::{Api, Scan};
 
 /// Returns the progress of an application's moves.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
@@ -44,32 +44,21 @@ pub(crate) async fn size(
     let tables: BTreeSet<&String> = moves.iter().map(|(from, _)| from).collect();
     for table in tables {
         let times = moves.iter().filter(|(from, _)| from == table).count() as u64;
-        let mut start = Bytes::new();
+        let mut range = Range::default();
         loop {
-            let read = Read::Scan {
-                application: plan.manifest.application.clone(),
-                table: table.clone(),
-                start,
-                end: None,
-                limit: SCAN_ROWS_MAX,
-                reverse: false,
-            };
-            let ReadValue::Pairs { pairs, more } = api.read(read, machine::Consistency::Stale).await?.value else {
-                return Err(codes::wrong_value());
-            };
-            written += times * pairs.len() as u64;
-            bytes_total += pairs
-                .iter()
-                .map(|(key, document)| key.len() + document.len())
-                .sum::<usize>();
-            let Some((last, _)) = pairs.last().filter(|_| more) else {
+            let scan = Scan::new(&plan.manifest.application, table, range, SCAN_ROWS_MAX);
+            let page = api.scan(scan, machine::Consistency::Stale).await?;
+            written += times * page.pairs.len() as u64;
+            let sizes = page.pairs.iter().map(|(key, document)| key.len() + document.len());
+            bytes_total += sizes.sum::<usize>();
+            let Some(last) = page.continues_after() else {
                 break;
             };
             if api.environment.clock.now() > deadline {
                 is_complete = false;
                 break;
             }
-            start = [last, &[0][..]].concat().into();
+            range = Range::after(last);
         }
     }
     let until = if plan.finalize {

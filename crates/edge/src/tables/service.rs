@@ -3,39 +3,31 @@
 use bytes::Bytes;
 use client::wire::{Code, IndexRowsParameters, Row, RowAnswer, Rows, RowsParameters};
 use machine::limits::SCAN_ROWS_MAX;
-use machine::{Consistency, Read, ReadValue, covers, name_of, row_key};
+use machine::{Consistency, EXPIRY, covers, name_of, row_key};
 use serde::de::IgnoredAny;
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::cursor::{self, Range};
 use crate::limits::SCAN_ROWS_DEFAULT;
-use crate::service::Api;
+use crate::service::{Api, Scan};
 
 /// Reads one row. Fails with `row_not_found` if it does not exist.
 pub(crate) async fn row(
     api: &Api,
-    application: String,
-    table: String,
+    application: &str,
+    table: &str,
     key: Bytes,
     consistency: Consistency,
 ) -> Result<RowAnswer, ApiError> {
-    let read = Read::Get {
-        application,
-        table: table.clone(),
-        key: key.clone(),
-    };
-    let result = api.read(read, consistency).await?;
-    let ReadValue::Document(document) = result.value else {
-        return Err(codes::wrong_value());
-    };
+    let (index, document) = api.get(application, table, key.clone(), consistency).await?;
     let Some(document) = document else {
         let key = String::from_utf8_lossy(&key);
-        let detail = format!("table {table:?} had no row {key:?} as of index {}", result.index);
-        return Err(ApiError::new(Code::RowNotFound, detail).at(result.index));
+        let detail = format!("table {table:?} had no row {key:?} as of index {index}");
+        return Err(ApiError::new(Code::RowNotFound, detail).at(index));
     };
     Ok(RowAnswer {
-        index: result.index.0,
+        index: index.0,
         row: Row { key, document },
     })
 }
@@ -43,8 +35,8 @@ pub(crate) async fn row(
 /// Reads one page of rows in key order. `range` replaces the bounds in `parameters`, which cannot hold arbitrary bytes.
 pub(crate) async fn scan(
     api: &Api,
-    application: String,
-    table: String,
+    application: &str,
+    table: &str,
     mut range: Range,
     parameters: &RowsParameters,
 ) -> Result<Rows, ApiError> {
@@ -55,35 +47,14 @@ pub(crate) async fn scan(
     if limit == 0 {
         return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
     }
-    let read = Read::Scan {
-        application,
-        table: plain(table)?,
-        start: range.start,
-        end: range.end,
-        limit: limit.min(SCAN_ROWS_MAX),
-        reverse: parameters.reverse,
-    };
-    let result = api.read(read, consistency(parameters.consistency)).await?;
-    match result.value {
-        ReadValue::Pairs { pairs, more } => Ok(Rows {
-            index: result.index.0,
-            next: match pairs.last() {
-                Some((last, _)) if more => Some(cursor::at(last, parameters.reverse)),
-                Some(_) | None => None,
-            },
-            rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
-            more,
-        }),
-        ReadValue::Document(_) | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_) => {
-            Err(codes::wrong_value())
-        }
-    }
+    let scan = Scan::new(application, plain(table)?, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
+    Ok(api.scan(scan, consistency(parameters.consistency)).await?.into_rows())
 }
 
 /// Reads one page of rows in the order of a secondary index.
 pub(crate) async fn scan_index(
     api: &Api,
-    application: String,
+    application: &str,
     table: &str,
     index: &str,
     parameters: &IndexRowsParameters,
@@ -93,16 +64,10 @@ pub(crate) async fn scan_index(
     if limit == 0 {
         return Err(ApiError::malformed("limit must be at least 1"));
     }
-    let read = Read::Scan {
-        application,
-        table: name_of(table, index),
-        start,
-        end: Some(end),
-        limit: limit.min(SCAN_ROWS_MAX),
-        reverse: parameters.reverse,
-    };
-    let result = api.read(read, consistency(parameters.consistency)).await;
-    let result = result.map_err(|error| match error.0.code {
+    let (name, range) = (name_of(table, index), Range { start, end: Some(end) });
+    let scan = Scan::new(application, &name, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
+    let page = api.scan(scan, consistency(parameters.consistency)).await;
+    let page = page.map_err(|error| match error.0.code {
         // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {
             let detail = &error.0.detail;
@@ -113,22 +78,18 @@ pub(crate) async fn scan_index(
         }
         _ => error,
     })?;
-    let ReadValue::Pairs { pairs, more } = result.value else {
-        return Err(codes::wrong_value());
-    };
-    let last = pairs.last().filter(|_| more);
-    Ok(Rows {
-        index: result.index.0,
-        next: last.map(|(index_key, _)| cursor::at(index_key, parameters.reverse)),
-        rows: pairs
-            .iter()
-            .map(|(index_key, document)| Row {
-                key: index_key.slice_ref(row_key(index_key)),
-                document: document.clone(),
-            })
-            .collect(),
-        more,
-    })
+    let mut page = page.into_rows();
+    for row in &mut page.rows {
+        row.key = row.key.slice_ref(row_key(&row.key));
+    }
+    Ok(page)
+}
+
+/// Returns the expiry time of a row that this node has just read.
+pub(crate) async fn expires_at(api: &Api, application: &str, table: &str, key: Bytes) -> Result<Option<u64>, ApiError> {
+    let table = format!("{EXPIRY}{table}");
+    let (_, at_ms) = api.get(application, &table, key, Consistency::Stale).await?;
+    Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
 }
 
 /// Returns the start and end bounds of the scan. Each is either the JSON filter or an index key from the cursor.
@@ -144,8 +105,7 @@ fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), ApiError> 
     Ok(if parameters.reverse {
         (filter, index_key)
     } else {
-        // Appending a zero byte gives the smallest index key after the cursor.
-        ([&index_key, &[0][..]].concat().into(), filter)
+        (Range::after(&index_key).start, filter)
     })
 }
 
@@ -170,36 +130,19 @@ fn encode_filter(parameters: &IndexRowsParameters) -> String {
 }
 
 /// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
-pub(crate) fn plain(table: String) -> Result<String, ApiError> {
+pub(crate) fn plain(table: &str) -> Result<&str, ApiError> {
     if table.contains('/') {
-        Err(ApiError::new(
+        return Err(ApiError::new(
             Code::UnknownTable,
             format!("there is no table {table:?}"),
-        ))
-    } else {
-        Ok(table)
+        ));
     }
-}
-
-/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
-pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    let mut after = prefix[..=last].to_vec();
-    after[last] += 1;
-    Some(after.into())
+    Ok(table)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn after_prefix_increments_last_byte() {
-        assert_eq!(after_prefix(b"ab"), Some(Bytes::from_static(b"ac")));
-        assert_eq!(after_prefix(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
-        assert_eq!(after_prefix(b"\xff"), None);
-        assert_eq!(after_prefix(b""), None);
-    }
 
     #[test]
     fn non_json_values_become_strings() {

@@ -1,26 +1,24 @@
 //! `GET`, `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`: a table's feed, which is its rows followed by every
 //! later change.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{ChangedBy, Code, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
-    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, EXPIRY, Index, Offset, Read, ReadError, ReadValue,
-    SwitchFeed, feed_of,
+    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, Index, Offset, ReadError, SwitchFeed, feed_of,
 };
 
 use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
+use crate::http::cursor::Range;
 use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed::{Feed, FeedError, FeedFormat, Woken};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
-use crate::service::Api;
+use crate::limits::EVENT_PAGE_BYTES;
+use crate::service::{Api, Scan, Written};
 use crate::streams::events::{self, Span};
 use crate::tables;
 
@@ -59,7 +57,7 @@ impl Parameters for RowChangesParameters {
     ),
 )]
 pub(crate) async fn follow(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<RowChangesParameters>,
     headers: HeaderMap,
@@ -89,6 +87,7 @@ pub(crate) async fn follow(
         (None, Some(from)) => FeedPosition::Entry(Index(from)),
         (None, None) => FeedPosition::Begin,
     };
+    tables::service::plain(&table)?;
     let span = Span {
         stream: feed_of(&application, &table),
         next: Offset(0),
@@ -100,7 +99,7 @@ pub(crate) async fn follow(
     let mut followed = TableFeed {
         span,
         application,
-        table: tables::service::plain(table)?,
+        table,
         prefix: parameters.prefix.unwrap_or_default().into(),
         follow: parameters.follow,
         form,
@@ -127,11 +126,11 @@ pub(crate) async fn follow(
     responses((status = 200, description = "The log entry that enabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(crate) async fn switch_on(
-    state: State<Arc<Api>>,
+    api: Api,
     path: UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    switch(state, path, request, true).await
+) -> Result<Written<FeedSwitched>, ApiError> {
+    switch(api, path, request, true).await
 }
 
 /// Disable a table's feed
@@ -142,24 +141,22 @@ pub(crate) async fn switch_on(
     responses((status = 200, description = "The log entry that disabled the feed.", body = FeedSwitched), SwitchProblems),
 )]
 pub(crate) async fn switch_off(
-    state: State<Arc<Api>>,
+    api: Api,
     path: UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
-    switch(state, path, request, false).await
+) -> Result<Written<FeedSwitched>, ApiError> {
+    switch(api, path, request, false).await
 }
 
 async fn switch(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
     on: bool,
-) -> Result<Response, ApiError> {
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
-        .await?;
+) -> Result<Written<FeedSwitched>, ApiError> {
+    let request = api.buffer(request, "this body").await?;
     let body = Body::SwitchFeed(SwitchFeed { application, table, on });
-    api.propose_and_respond(request, body, true, |index| FeedSwitched { on, index: index.0 })
+    api.commit(request, body, true, |index| FeedSwitched { on, index: index.0 })
         .await
 }
 
@@ -284,39 +281,27 @@ impl TableFeed {
             since,
             bytes_max: EVENT_PAGE_BYTES,
         };
-        let page = self.span.api.cluster.changes(wanted).await;
-        page.map_err(ApiError::from)
+        Ok(self.span.api.cluster.changes(wanted).await?)
     }
 
     /// Reads a page of rows into `ready`.
     async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), ApiError> {
-        let start = if after.is_empty() {
-            self.prefix.clone()
-        } else {
-            [&after, &[0][..]].concat().into()
-        };
-        let read = Read::Scan {
-            application: self.application.clone(),
-            table: self.table.clone(),
-            start,
-            end: tables::service::after_prefix(&self.prefix),
-            limit: SCAN_ROWS_MAX,
-            reverse: false,
-        };
+        let mut range = Range::with_prefix(self.prefix.clone());
+        if !after.is_empty() {
+            range.start = Range::after(&after).start;
+        }
         // The active version, and therefore the shape, can change during the read.
-        let (shape, result) = loop {
+        let (shape, page) = loop {
             let before = self.shape();
-            let result = self.span.api.read(read.clone(), Consistency::Linearizable).await?;
-            self.span.api.wait_for_applied(result.index).await;
+            let scan = Scan::new(&self.application, &self.table, range.clone(), SCAN_ROWS_MAX);
+            let page = self.span.api.scan(scan, Consistency::Linearizable).await?;
+            self.span.api.wait_for_applied(page.index).await;
             if self.shape() == before {
-                break (before, result);
+                break (before, page);
             }
         };
-        let ReadValue::Pairs { pairs, more } = result.value else {
-            return Err(codes::wrong_value());
-        };
-        let last = result.index;
-        for (key, document) in pairs {
+        let last = page.index;
+        for (key, document) in page.pairs {
             let after = key.clone();
             let at = FeedPhase::Rows { next, last, after };
             self.position = FeedPosition::Feed { since, at };
@@ -327,7 +312,7 @@ impl TableFeed {
             };
             self.put(last, None, Some(row))?;
         }
-        if !more {
+        if !page.more {
             let complete = Some(last);
             let at = FeedPhase::Changes { next, complete };
             self.position = FeedPosition::Feed { since, at };
@@ -343,15 +328,7 @@ impl TableFeed {
         if !table.is_some_and(|table| catalog.expiring.contains(table)) {
             return Ok(None);
         }
-        let read = Read::Get {
-            application: self.application.clone(),
-            table: format!("{EXPIRY}{}", self.table),
-            key: key.clone(),
-        };
-        match self.span.api.read(read, Consistency::Stale).await?.value {
-            ReadValue::Document(at) => Ok(at.and_then(|at| std::str::from_utf8(&at).ok()?.parse().ok())),
-            _ => Err(codes::wrong_value()),
-        }
+        tables::service::expires_at(&self.span.api, &self.application, &self.table, key.clone()).await
     }
 
     /// Returns the shape in which the active version reads documents.

@@ -1,27 +1,23 @@
 //! `GET /v1/apps/{app}/timers`, `GET …/timers/failed`, `POST …/timers/failed/retry|cancel`
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::response::Response;
-use bytes::Bytes;
-use client::wire::{Check, Code, Row, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
+use axum::extract::Request;
+use client::wire::{Check, Code, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
-    Body, Consistency, Contract, FAILED_TIMERS, Feature, PlanApplication, Read, ReadValue, ResolveTimers, Safeguards,
-    TIMERS, TimerAction, change, timer_command,
+    Body, Consistency, Contract, FAILED_TIMERS, Feature, PlanApplication, ResolveTimers, Safeguards, TIMERS,
+    TimerAction, change, timer_command,
 };
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
+use crate::http::cursor::Range;
 use crate::http::error_sets::{READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
-use crate::http::json::parse;
-use crate::http::media::Media;
-use crate::http::{consistency, cursor, media};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, SCAN_ROWS_DEFAULT};
-use crate::service::Api;
+use crate::http::{consistency, cursor};
+use crate::limits::SCAN_ROWS_DEFAULT;
+use crate::service::{Api, Scan, Written};
 
 problems!(Problems: READ, &[Code::UnknownTable]);
 problems!(ResolveProblems: WRITE, &[Code::UnknownApplication, Code::NotFound, Code::ChangeRefused]);
@@ -45,7 +41,7 @@ impl Parameters for TimersParameters {
     responses((status = 200, description = "One page of timers.", body = Rows), Problems),
 )]
 pub(crate) async fn list(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<TimersParameters>,
 ) -> Result<Json<Rows>, ApiError> {
@@ -63,7 +59,7 @@ pub(crate) async fn list(
     responses((status = 200, description = "One page of failed timers.", body = Rows), Problems),
 )]
 pub(crate) async fn list_failed(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<TimersParameters>,
 ) -> Result<Json<Rows>, ApiError> {
@@ -80,10 +76,10 @@ pub(crate) async fn list_failed(
     responses((status = 200, description = "The entry that rescheduled them.", body = TimersResolved), ResolveProblems),
 )]
 pub(crate) async fn retry(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<TimersResolved>, ApiError> {
     resolve(&api, application, TimerAction::Retry, request).await
 }
 
@@ -97,25 +93,27 @@ pub(crate) async fn retry(
     responses((status = 200, description = "The entry that deleted them.", body = TimersResolved), ResolveProblems),
 )]
 pub(crate) async fn cancel(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<TimersResolved>, ApiError> {
     resolve(&api, application, TimerAction::Cancel, request).await
 }
 
-async fn resolve(api: &Api, application: String, action: TimerAction, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of timer keys")
-        .await?;
-    let keys: TimerKeys = parse(&request.body, "a list of timer keys, {\"keys\", \"keys_base64\"}")?;
+async fn resolve(
+    api: &Api,
+    application: String,
+    action: TimerAction,
+    request: Request,
+) -> Result<Written<TimersResolved>, ApiError> {
+    let request = api.buffer_json(request, "a list of timer keys").await?;
+    let keys: TimerKeys = request.parse_json("a list of timer keys, {\"keys\", \"keys_base64\"}")?;
     let body = Body::ResolveTimers(ResolveTimers {
         application: application.clone(),
         action,
         keys: keys.decode().map_err(ApiError::malformed)?,
     });
-    api.propose_and_respond(request, body, false, |index| TimersResolved::new(application, index.0))
+    api.commit(request, body, false, |index| TimersResolved::new(application, index.0))
         .await
 }
 
@@ -126,37 +124,19 @@ async fn page(
     parameters: &TimersParameters,
 ) -> Result<Json<Rows>, ApiError> {
     let cursor = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty());
-    let start = match cursor {
-        Some(cursor) => {
-            let last = cursor::last_key(cursor, false).ok_or_else(|| cursor::invalid_cursor(cursor))?;
-            [&last, &[0][..]].concat().into()
-        }
-        None => Bytes::new(),
+    let range = match cursor {
+        Some(cursor) => Range::after(&cursor::last_key(cursor, false).ok_or_else(|| cursor::invalid_cursor(cursor))?),
+        None => Range::default(),
     };
     let level = Feature::Timers.level();
     if api.cluster.catalog().cluster.level < level {
         let message = format!("timers require cluster level {level} or higher: see seachange level show");
         return Err(ApiError::new(Code::UnknownTable, message));
     }
-    let read = Read::Scan {
-        application,
-        table: table.to_owned(),
-        start,
-        end: None,
-        limit: parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT).clamp(1, SCAN_ROWS_MAX),
-        reverse: false,
-    };
-    let result = api.read(read, consistency(parameters.consistency)).await?;
-    let ReadValue::Pairs { pairs, more } = result.value else {
-        return Err(codes::wrong_value());
-    };
-    let last = pairs.last().filter(|_| more);
-    Ok(Json(Rows {
-        index: result.index.0,
-        next: last.map(|(key, _)| cursor::at(key, false)),
-        rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
-        more,
-    }))
+    let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT).clamp(1, SCAN_ROWS_MAX);
+    let scan = Scan::new(&application, table, range, limit);
+    let page = api.scan(scan, consistency(parameters.consistency)).await?;
+    Ok(Json(page.into_rows()))
 }
 
 /// An application's pending timers, counted by command and payload version.
@@ -173,27 +153,15 @@ pub(crate) async fn count(api: &Api, application: &str) -> Result<PendingTimers,
         return Ok(PendingTimers::default());
     }
     let mut counts = BTreeMap::<(String, u16), u64>::new();
-    let mut next = Some(Bytes::new());
+    let mut next = Some(Range::default());
     for _ in 0..COUNT_PAGES_MAX {
-        let Some(start) = next.take() else { break };
-        let read = Read::Scan {
-            application: application.to_owned(),
-            table: TIMERS.to_owned(),
-            start,
-            end: None,
-            limit: COUNT_PAGE_ROWS,
-            reverse: false,
-        };
-        let ReadValue::Pairs { pairs, more } = api.read(read, Consistency::Stale).await?.value else {
-            return Err(codes::wrong_value());
-        };
-        for (command, version) in pairs.iter().filter_map(|(_, document)| timer_command(document)) {
+        let Some(range) = next.take() else { break };
+        let scan = Scan::new(application, TIMERS, range, COUNT_PAGE_ROWS);
+        let page = api.scan(scan, Consistency::Stale).await?;
+        for (command, version) in page.pairs.iter().filter_map(|(_, document)| timer_command(document)) {
             *counts.entry((command.to_owned(), version)).or_default() += 1;
         }
-        next = pairs
-            .last()
-            .filter(|_| more)
-            .map(|(key, _)| [key, &[0][..]].concat().into());
+        next = page.continues_after().map(|key| Range::after(key));
     }
     let counts = counts.into_iter();
     Ok(PendingTimers {
@@ -226,14 +194,9 @@ pub(crate) async fn check_dropped_commands(
         "They will be lost when they are due, unless the cluster's level is raised to 3 first"
     };
     let mut warnings = Vec::new();
-    for TimerUsage {
-        command,
-        version,
-        pending,
-        ..
-    } in &pending.counts
-    {
-        if dropped.contains(&(command.as_str(), *version)) {
+    for usage in &pending.counts {
+        let (command, version, pending) = (&usage.command, usage.version, usage.pending);
+        if dropped.contains(&(command.as_str(), version)) {
             warnings.push(format!(
                 "version {version} of command {command} is dropped, but has pending timers: {pending}. {consequence}"
             ));

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// The maximum number of distinct client releases that are tracked. Clients can report any string, so the rest share
 /// one entry.
@@ -13,22 +14,16 @@ impl Clients {
     /// Counts a connection until the returned guard is dropped.
     #[must_use = "the connection is counted only until the guard is dropped"]
     pub fn hold(&self, binary: &str) -> Connected<'_> {
-        let binary = self.with(|clients| {
-            let is_tracked = clients.contains_key(binary) || clients.len() < RELEASES_MAX;
-            let binary = if is_tracked { binary } else { "another" };
-            *clients.entry(binary.to_owned()).or_default() += 1;
-            binary.to_owned()
-        });
+        let mut clients = self.0.lock();
+        let is_tracked = clients.contains_key(binary) || clients.len() < RELEASES_MAX;
+        let binary = if is_tracked { binary } else { "another" }.to_owned();
+        *clients.entry(binary.clone()).or_default() += 1;
         Connected { clients: self, binary }
     }
 
     /// Returns the number of connections of each release.
     pub fn count(&self) -> BTreeMap<String, u64> {
-        self.with(|clients| clients.clone())
-    }
-
-    fn with<T>(&self, action: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
-        action(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        self.0.lock().clone()
     }
 }
 
@@ -41,12 +36,11 @@ pub(crate) struct Connected<'a> {
 
 impl Drop for Connected<'_> {
     fn drop(&mut self) {
-        self.clients.with(|clients| {
-            if let Some(count) = clients.get_mut(&self.binary) {
-                *count -= 1;
-            }
-            clients.retain(|_, count| *count > 0);
-        });
+        let mut clients = self.clients.0.lock();
+        if let Some(count) = clients.get_mut(&self.binary) {
+            *count -= 1;
+        }
+        clients.retain(|_, count| *count > 0);
     }
 }
 

@@ -1,8 +1,9 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use environment::metrics::{Counter, Gauge, Histogram, Page};
+use parking_lot::RwLock;
 
 use super::clients::Clients;
 
@@ -65,10 +66,10 @@ impl RouteMetrics {
 impl EdgeMetrics {
     /// Returns the metrics for a route pattern, and creates them on first use.
     pub fn route(&self, pattern: &str) -> Arc<RouteMetrics> {
-        if let Some(known) = self.routes.read().unwrap_or_else(PoisonError::into_inner).get(pattern) {
+        if let Some(known) = self.routes.read().get(pattern) {
             return known.clone();
         }
-        let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.routes.write();
         let fresh = || {
             Arc::new(RouteMetrics {
                 latency: Histogram::seconds(),
@@ -149,7 +150,7 @@ impl EdgeMetrics {
     }
 
     fn routes_part(&self, page: &mut Page) {
-        let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let routes = self.routes.read().clone();
         let mut requests = page.counter("seachange_requests_total", "Client requests, by route and status.");
         for (route, metrics) in &routes {
             for (status, count) in (100..)

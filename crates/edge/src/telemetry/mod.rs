@@ -102,13 +102,8 @@ impl Observer {
         options: ObserveOptions,
         binary: &str,
     ) -> Arc<Observer> {
-        let (export, traces) = match &options.collector {
-            Some(_) => {
-                let (export, traces) = mpsc::channel(EXPORT_WAITING_MAX);
-                (Some(export), Some(traces))
-            }
-            None => (None, None),
-        };
+        let channel = options.collector.as_ref().map(|_| mpsc::channel(EXPORT_WAITING_MAX));
+        let (export, traces) = channel.unzip();
         let observer = Arc::new(Observer {
             environment: environment.clone(),
             cluster,

@@ -1,9 +1,10 @@
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use client::wire::{StageName, Trace, TraceStage};
 use environment::{Instant, RandomSource};
 use machine::{NodeId, StageTimes};
+use parking_lot::Mutex;
 
 use super::parent::{Parent, SpanContext};
 
@@ -77,12 +78,12 @@ impl RequestTimings {
 
     /// Records that the request was submitted to the cluster.
     pub fn submitted(&self, at: Instant) {
-        self.update(|recorded| recorded.submitted = Some(at));
+        self.recorded.lock().submitted = Some(at);
     }
 
     /// Records that the request spent an interval in `stage`.
     pub fn waited(&self, stage: StageName, from: Instant, to: Instant) {
-        self.update(|recorded| recorded.waits.push(Wait { stage, from, to }));
+        self.recorded.lock().waits.push(Wait { stage, from, to });
     }
 
     /// Records the stage times that the leader reported for a forwarded request.
@@ -123,7 +124,7 @@ impl RequestTimings {
             total_us: times.responded,
             stages,
         };
-        self.update(|recorded| recorded.leader = Some(trace));
+        self.recorded.lock().leader = Some(trace);
     }
 
     /// Returns the leader's part of the trace.
@@ -131,12 +132,8 @@ impl RequestTimings {
         self.recorded().leader
     }
 
-    fn update(&self, note: impl FnOnce(&mut RecordedTimings)) {
-        note(&mut self.recorded.lock().unwrap_or_else(PoisonError::into_inner));
-    }
-
     pub(super) fn recorded(&self) -> RecordedTimings {
-        self.recorded.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.recorded.lock().clone()
     }
 }
 

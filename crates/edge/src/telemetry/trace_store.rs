@@ -1,9 +1,10 @@
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use client::wire::{Trace, TraceList};
 use environment::Instant;
+use parking_lot::Mutex;
 
 use crate::limits::{TRACE_SLOWEST_TIME, TRACES_RECENT_MAX, TRACES_SLOWEST_MAX};
 
@@ -32,7 +33,7 @@ impl TraceStore {
 
     /// Adds a trace to the slowest if it qualifies, and to the recent ones if `recent` is set.
     pub fn insert(&self, trace: Arc<Trace>, recent: bool, now: Instant) {
-        let mut traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut traces = self.traces.lock();
         if recent {
             traces.recent.push_front(trace.clone());
             traces.recent.truncate(TRACES_RECENT_MAX);
@@ -54,7 +55,7 @@ impl TraceStore {
 
     /// Returns the recent traces, and the slowest traces that have not expired.
     pub fn list(&self, now: Instant) -> TraceList {
-        let traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
+        let traces = self.traces.lock();
         let slowest = traces.slowest.iter().filter(|(at, _)| now - *at < TRACE_SLOWEST_TIME);
         TraceList {
             slowest: slowest.map(|(_, trace)| Trace::clone(trace)).collect(),

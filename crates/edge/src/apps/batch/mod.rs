@@ -12,9 +12,7 @@ mod parse;
 mod results;
 mod submission;
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::Response;
 use client::wire::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, Code};
 use environment::channel::mpsc;
@@ -60,14 +58,14 @@ problems!(BatchProblems: WRITE, &[Code::UnknownApplication]);
     ),
 )]
 pub(crate) async fn submit(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(application): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
     check_name(Code::UnknownApplication, "an application", &application)?;
     let first_key = idempotency_key(request.headers())?;
     media::check_media(request.headers(), Media::Lines)?;
-    let request = api.buffer_request(request, limits::BATCH_BYTES_MAX, "a batch").await?;
+    let request = api.buffer_up_to(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let catalog = api.cluster.catalog();
     let caller = request.caller(&catalog);
     let (name, sender, lines) = (application.clone(), caller.clone(), request.body.clone());

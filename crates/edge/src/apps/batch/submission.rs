@@ -1,8 +1,6 @@
 //! Routing of a batch. The batch runs locally or on the leader, waits while there is no leader, and resumes at the
 //! first command without a result.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use client::Lines;
 use client::wire::{BatchAnswer, BatchOutcome, Code};
@@ -21,7 +19,7 @@ use crate::service::Api;
 
 /// A batch in progress.
 pub(super) struct Submission {
-    api: Arc<Api>,
+    api: Api,
     batch: Batch,
     request: Forward,
     results: mpsc::Sender<Result<BatchAnswer, ApiError>>,
@@ -52,12 +50,7 @@ enum AttemptResult {
 }
 
 impl Submission {
-    pub fn new(
-        api: Arc<Api>,
-        batch: Batch,
-        request: Forward,
-        results: mpsc::Sender<Result<BatchAnswer, ApiError>>,
-    ) -> Self {
+    pub fn new(api: Api, batch: Batch, request: Forward, results: mpsc::Sender<Result<BatchAnswer, ApiError>>) -> Self {
         Submission {
             api,
             batch,
@@ -318,20 +311,20 @@ fn lines_of_leader(
         if received == count {
             return None;
         }
-        let lost = |reason: String| CommandResult::Unknown(format!("the leader's response was lost ({reason})"));
-        let Some(mut lines) = lines else {
-            return Some((lost("it ended early".to_owned()), (None, received + 1)));
+        let lost = |reason: &str| format!("the leader's response was lost ({reason})");
+        let reason = match lines {
+            None => lost("it ended early"),
+            Some(mut lines) => {
+                let next = router.while_leading(leader, repeatable, lines.next()).await;
+                match next {
+                    Some(Ok(Some(line))) => return Some((read_line(&line), (Some(lines), received + 1))),
+                    Some(Ok(None)) => lost("it ended early"),
+                    Some(Err(error)) => lost(&error.to_string()),
+                    None => replaced(leader.unwrap_or_default()),
+                }
+            }
         };
-        let next = router.while_leading(leader, repeatable, lines.next()).await;
-        match next {
-            Some(Ok(Some(line))) => Some((read_line(&line), (Some(lines), received + 1))),
-            Some(Ok(None)) => Some((lost("it ended early".to_owned()), (None, received + 1))),
-            Some(Err(error)) => Some((lost(error.to_string()), (None, received + 1))),
-            None => Some((
-                CommandResult::Unknown(replaced(leader.unwrap_or_default())),
-                (None, received + 1),
-            )),
-        }
+        Some((CommandResult::Unknown(reason), (None, received + 1)))
     })
     .boxed()
 }

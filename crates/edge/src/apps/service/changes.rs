@@ -9,7 +9,7 @@ use crate::apps::{convert, manifest_depth, programs, rehearsal};
 use crate::codes::ApiError;
 use crate::http::check_numbers;
 use crate::http::json::parse;
-use crate::service::{Api, Call, Encoded, Operation, Written, propose, propose_plan};
+use crate::service::{Api, Call, Encoded, Operation, Written};
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
@@ -42,7 +42,7 @@ pub(crate) async fn plan(api: &Api, call: Call<ExtendedPlanRequest>) -> Result<W
         .check()
         .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
     programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    propose_plan(api, call.request, plan_entry(plan, safeguards)).await
+    api.propose_plan(call.request, plan_entry(plan, safeguards)).await
 }
 
 /// Parses the body of a plan or a dry run.
@@ -154,7 +154,7 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
     } else {
         Vec::new()
     };
-    propose(api, call.request, body, false, |index| StepResponse {
+    api.commit(call.request, body, false, |index| StepResponse {
         change: change.0,
         index: index.0,
         warnings,

@@ -7,7 +7,7 @@ use machine::manifest::is_name;
 use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply};
 
 use crate::codes::{self, ApiError};
-use crate::routing::router::{PendingWrite, Routed};
+use crate::routing::router::Routed;
 use crate::service::{Api, Call, Encoded, Operation, Written};
 
 /// A command for an application.
@@ -72,12 +72,7 @@ pub(crate) async fn submit(api: &Api, call: Call<Command>) -> Result<Written<Com
         version: input.version,
         payload: input.payload,
     };
-    let work = PendingWrite {
-        bytes: command.encoded_bytes_max(),
-        repeatable: input.idempotency_key.is_some(),
-        time_max: api.limits.request_time_max,
-        request,
-    };
+    let work = api.pending_write(request, command.encoded_bytes_max(), input.idempotency_key.is_some());
     match api.router.route(&work, || api.router.submit(&work, &command)).await? {
         Routed::Local(reply) => Ok(Written::Applied(reply.index, show_reply(reply)?)),
         Routed::Remote(response) => Ok(Written::Forwarded(response)),

@@ -3,13 +3,10 @@
 use axum::http::Method;
 use bytes::Bytes;
 use client::wire::{Code, ModuleStored};
-use environment::channel::oneshot;
-use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Decision, Digest, Index, ModuleChunk, SubmitError};
 
 use crate::codes::{self, ApiError};
-use crate::http::index_of;
 use crate::limits::MODULE_TIME_FACTOR;
 use crate::routing::router::{PendingWrite, Routed};
 use crate::service::{Api, Call, Encoded, Operation, Written};
@@ -34,11 +31,8 @@ impl Operation for Module {
 
 /// Waits for a permit to upload a module. Acquire it before the module is buffered, and hold it until it is stored.
 pub(crate) async fn admit_module(api: &Api) -> Result<impl Sized + use<'_>, ApiError> {
-    let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
-        let detail = "too many module uploads are in progress".to_owned();
-        return Err(SubmitError::Overloaded(detail).into());
-    };
-    Ok(permit)
+    api.acquire(&api.uploads, "too many module uploads are in progress")
+        .await
 }
 
 /// Stores a module in the log. The caller must hold a permit from [`admit_module`].
@@ -63,7 +57,7 @@ pub(crate) async fn store_module(api: &Api, call: Call<Module>) -> Result<Writte
             Ok(Written::Applied(index, stored))
         }
         Routed::Remote(response) => {
-            api.wait_for_forwarded(index_of(response.headers())).await;
+            api.wait_for_forwarded(&response).await;
             Ok(Written::Forwarded(response))
         }
     }
@@ -90,25 +84,17 @@ async fn validate_and_store(
 
 /// Validates the module's digest and content on a worker thread, because the check is CPU-intensive.
 async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), ApiError> {
-    let (sender, receiver) = oneshot::channel();
     let module_check = api.module_check.clone();
-    api.environment.spawn_worker("edge-module-check", async move {
-        let checked = check_bytes(digest, &bytes).and_then(|()| match module_check {
-            None => Ok(()),
-            Some(module_check) => module_check(&bytes).map_err(|(code, text)| {
-                let code = Code::from_name(&code).unwrap_or(Code::ModuleInvalid);
-                ApiError::new(code, format!("{text}; the request had no effect"))
-            }),
-        });
-        // A send error means that the client has disconnected.
-        let _ = sender.send(checked);
+    let checked = api.run_on_thread("edge-module-check", move || {
+        check_bytes(digest, &bytes)?;
+        let checked = module_check.map_or(Ok(()), |module_check| module_check(&bytes));
+        checked.map_err(|(code, text)| {
+            let code = Code::from_name(&code).unwrap_or(Code::ModuleInvalid);
+            ApiError::new(code, format!("{text}; the request had no effect"))
+        })
     });
-    receiver.await.unwrap_or_else(|_| {
-        Err(ApiError::new(
-            Code::Internal,
-            "module validation ended without a result, so the request had no effect: please report this bug",
-        ))
-    })
+    let lost = "module validation ended without a result, so the request had no effect: please report this bug";
+    checked.await.ok_or_else(|| ApiError::new(Code::Internal, lost))?
 }
 
 fn check_bytes(digest: Digest, bytes: &[u8]) -> Result<(), ApiError> {

@@ -8,7 +8,7 @@
 
 use client::wire::{Code, CollectionRules, Manifest};
 use machine::limits::CONTRACT_BYTES_MAX;
-use machine::{Catalog, Consistency, Feature, Read, ReadValue, TIMERS};
+use machine::{Catalog, Consistency, Feature, Read, TIMERS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -162,12 +162,8 @@ async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpac
 /// Waits until the collection's timer has processed its last page. Returns `false` if that takes too long.
 async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: TIMERS.to_owned(),
-        key: timer_key(name).into(),
-    };
-    while api.read(read.clone(), Consistency::Linearizable).await?.value != ReadValue::Document(None) {
+    let read_timer = || api.get(APPLICATION, TIMERS, timer_key(name), Consistency::Linearizable);
+    while read_timer().await?.1.is_some() {
         if api.environment.clock.now() > deadline {
             return Ok(false);
         }

@@ -12,10 +12,8 @@ pub(crate) mod service;
 pub(crate) mod takeover;
 pub(crate) mod upgrade;
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use client::wire::{Code, Collection, CollectionList, CollectionRules};
@@ -31,9 +29,6 @@ use crate::blobs::CHUNKS_TABLE;
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
-use crate::http::json::parse;
-use crate::http::media::{self, Media};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::{Api, RequestContext};
 
 /// The application that owns the collections.
@@ -55,7 +50,7 @@ problems!(ChangeProblems: WRITE, &[
     get, path = "/v1/collections", tag = "documents", operation_id = "list_collections",
     responses((status = 200, description = "The collections, ordered by name.", body = CollectionList), CatalogProblems),
 )]
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<CollectionList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let manifest = api.collections_manifest(&catalog)?;
     Ok(Json(CollectionList {
@@ -70,10 +65,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionL
     params(("collection" = String, Path, description = "The collection's name.", example = "books")),
     responses((status = 200, description = "The collection and its rules.", body = Collection), ShowProblems),
 )]
-pub(crate) async fn show(
-    State(api): State<Arc<Api>>,
-    UrlPath(name): UrlPath<String>,
-) -> Result<Json<Collection>, ApiError> {
+pub(crate) async fn show(api: Api, UrlPath(name): UrlPath<String>) -> Result<Json<Collection>, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     let rules = rules_of(&api, &catalog, &name)?.ok_or_else(|| unknown(&name))?;
     Ok(Json(Collection { name, rules }))
@@ -102,7 +94,7 @@ pub(crate) async fn show(
     ),
 )]
 pub(crate) async fn set(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(name): UrlPath<String>,
     context: RequestContext,
     request: Request,
@@ -120,16 +112,13 @@ pub(crate) async fn set(
 /// Reads the body of a `PUT`. Returns `None` if it is empty.
 async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRules>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api
-        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a collection's rules")
-        .await?;
+    let request = api.buffer_json(request, "a collection's rules").await?;
     if request.body.is_empty() {
         return Ok(None);
     }
     let form =
         "a collection's rules, {\"indexes\", \"schema\", \"versions\", \"versions_for_ms\", \"expire_after_ms\"}";
-    parse(&request.body, form).map(Some)
+    request.parse_json(form).map(Some)
 }
 
 /// Returns the response to a `PUT` that would leave the collection unchanged, or `None` for any other request.
@@ -185,7 +174,7 @@ impl SetParameters {
     ),
 )]
 pub(crate) async fn drop_one(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlPath(name): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DropParameters>,
     context: RequestContext,

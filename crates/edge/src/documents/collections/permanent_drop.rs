@@ -9,10 +9,9 @@
 //! The module of 0.2.0 has neither the marker nor the timer. At level 2 the request therefore validates the drop, deletes the data
 //! and then plans the drop.
 
-use bytes::Bytes;
 use client::wire::{Code, CollectionRules, CommandOutcome, Manifest};
 use machine::change::preview;
-use machine::{Catalog, Consistency, Feature, Read, ReadValue, TIMERS};
+use machine::{Catalog, Consistency, Feature, TIMERS};
 use serde_json::{Value, json};
 
 use super::builtin::parse_config;
@@ -21,9 +20,9 @@ use super::service::{Changed, change, plan, require_module};
 use super::{APPLICATION, HISTORY, expiry, upgrade};
 use crate::apps::service::{Command, read_plan, submit};
 use crate::codes::{self, ApiError};
+use crate::http::cursor::Range;
 use crate::limits::REROUTE_PAUSE;
-use crate::service::{Api, RequestContext};
-use crate::tables::service::after_prefix;
+use crate::service::{Api, RequestContext, Scan};
 
 /// The JSON member in a collection's rules that marks the collection as dropped.
 const MARKER: &str = "/dropped";
@@ -175,30 +174,16 @@ async fn next_step(api: &Api, catalog: &Catalog) -> Option<Manifest> {
 
 /// Returns whether the drop is known to have no timer.
 async fn lacks_timer(api: &Api, name: &str) -> bool {
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: TIMERS.to_owned(),
-        key: timer_key(name).into(),
-    };
-    let value = api.read(read, Consistency::Stale).await.map(|result| result.value);
-    matches!(value, Ok(ReadValue::Document(None)))
+    let timer = api.get(APPLICATION, TIMERS, timer_key(name), Consistency::Stale).await;
+    matches!(timer, Ok((_, None)))
 }
 
 /// Returns whether the table is known to have no key with the prefix.
 async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
-    let start = Bytes::from(prefix.to_owned());
-    let read = Read::Scan {
-        application: APPLICATION.to_owned(),
-        table: table.to_owned(),
-        end: after_prefix(&start),
-        start,
-        limit: 1,
-        // Scan in reverse. The deletion starts at the first key, so a forward scan would have to skip all the
-        // tombstones.
-        reverse: true,
-    };
-    let value = api.read(read, Consistency::Stale).await.map(|result| result.value);
-    matches!(value, Ok(ReadValue::Pairs { pairs, more: false }) if pairs.is_empty())
+    // Scan in reverse. The deletion starts at the first key, so a forward scan would have to skip all the tombstones.
+    let scan = Scan::new(APPLICATION, table, Range::with_prefix(prefix.to_owned()), 1).reverse(true);
+    let page = api.scan(scan, Consistency::Stale).await;
+    page.is_ok_and(|page| page.pairs.is_empty() && !page.more)
 }
 
 /// Returns the error with which apply would reject the manifest.

@@ -1,7 +1,7 @@
 //! Validation of a new schema, and of the stored documents against it.
 
 use client::wire::Code;
-use machine::{Consistency, Feature, Read, ReadValue, Shape};
+use machine::{Consistency, Feature, Read, Shape};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -9,7 +9,8 @@ use super::manifest::{SHAPE, exists};
 use super::service::{may_read, read_query};
 use super::{APPLICATION, HISTORY};
 use crate::codes::ApiError;
-use crate::service::{Api, RequestContext};
+use crate::http::cursor::Range;
+use crate::service::{Api, RequestContext, Scan};
 use crate::wording;
 
 /// The reply to the query `misfits`.
@@ -128,17 +129,9 @@ async fn next_id(api: &Api, name: &str, after: Option<&str>) -> Option<String> {
     if after.is_some_and(|after| after.starts_with(char::REPLACEMENT_CHARACTER)) {
         return None;
     }
-    let read = Read::Scan {
-        application: APPLICATION.to_owned(),
-        table: name.to_owned(),
-        start: after.map_or_else(String::new, |after| format!("{after}\0")).into(),
-        end: None,
-        limit: 1,
-        reverse: false,
-    };
-    let ReadValue::Pairs { pairs, .. } = api.read(read, Consistency::Linearizable).await.ok()?.value else {
-        return None;
-    };
+    let range = after.map_or_else(Range::default, |after| Range::after(after.as_bytes()));
+    let scan = Scan::new(APPLICATION, name, range, 1);
+    let pairs = api.scan(scan, Consistency::Linearizable).await.ok()?.pairs;
     pairs.first().map(|(id, _)| String::from_utf8_lossy(id).into_owned())
 }
 

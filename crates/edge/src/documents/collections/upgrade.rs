@@ -6,7 +6,6 @@
 //!
 //! The same task completes [permanent drops](super::permanent_drop).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use client::wire::{Code, ExtendedPlanRequest};
@@ -26,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
 /// Starts the task that upgrades the module. It ends when the node stops.
-pub(crate) fn start(api: &Arc<Api>) {
+pub(crate) fn start(api: &Api) {
     let task = api.clone();
     api.environment.spawn("documents-upgrade", async move {
         if let Some(documents) = &task.documents {

@@ -3,15 +3,14 @@
 mod first_write;
 mod write;
 
-use bytes::Bytes;
 use client::wire::{Blob, Code, DocumentValue, DocumentsParameters, IndexRowsParameters, Rows, RowsParameters};
-use machine::{EXPIRY, Index, Read, ReadValue};
+use machine::Index;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 pub(super) use self::write::write;
 use super::collections::{APPLICATION, manifest, permanent_drop};
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::cursor::Range;
 use crate::service::Api;
 use crate::tables;
@@ -111,7 +110,7 @@ pub(super) async fn list(
         cursor,
         consistency,
     } = parameters;
-    let application = APPLICATION.to_owned();
+
     let page = match by {
         Some(index) => {
             let parameters = IndexRowsParameters {
@@ -124,7 +123,7 @@ pub(super) async fn list(
                 cursor,
                 consistency,
             };
-            tables::service::scan_index(api, application, collection, &index, &parameters).await
+            tables::service::scan_index(api, APPLICATION, collection, &index, &parameters).await
         }
         None if equals.is_some() => {
             return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
@@ -139,7 +138,7 @@ pub(super) async fn list(
                 cursor,
                 consistency,
             };
-            tables::service::scan(api, application, collection.to_owned(), ids, &parameters).await
+            tables::service::scan(api, APPLICATION, collection, ids, &parameters).await
         }
     };
     reject_dropped(api, collection)?;
@@ -153,18 +152,10 @@ pub(super) async fn read_row(
     key: &str,
     consistency: machine::Consistency,
 ) -> Result<(Index, Option<Stored>), ApiError> {
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: table.to_owned(),
-        key: Bytes::from(key.to_owned()),
-    };
-    let result = api.read(read, consistency).await;
-    let result = result.map_err(|error| as_unknown_collection(error, table))?;
+    let result = api.get(APPLICATION, table, key.to_owned(), consistency).await;
+    let (index, row) = result.map_err(|error| as_unknown_collection(error, table))?;
     reject_dropped(api, table)?;
-    let ReadValue::Document(row) = result.value else {
-        return Err(codes::wrong_value());
-    };
-    Ok((result.index, row.map(|row| Stored::read(&row)).transpose()?))
+    Ok((index, row.map(|row| Stored::read(&row)).transpose()?))
 }
 
 /// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
@@ -183,15 +174,7 @@ pub(super) async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<
     if table.is_some_and(|table| !catalog.expiring.contains(table)) {
         return Ok(None);
     }
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: format!("{EXPIRY}{collection}"),
-        key: Bytes::from(id.to_owned()),
-    };
-    let ReadValue::Document(at_ms) = api.read(read, machine::Consistency::Stale).await?.value else {
-        return Err(codes::wrong_value());
-    };
-    Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
+    tables::service::expires_at(api, APPLICATION, collection, id.to_owned().into()).await
 }
 
 async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {

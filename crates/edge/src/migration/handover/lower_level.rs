@@ -3,12 +3,12 @@
 //! The source checks this, because the destination may run release 0.2.0.
 
 use machine::{
-    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Read, ReadValue, Serving,
-    SubmitError, TIMERS, refused,
+    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Serving, SubmitError, TIMERS, refused,
 };
 
+use crate::http::cursor::Range;
 use crate::migration::remote::other_cluster;
-use crate::service::Api;
+use crate::service::{Api, Scan};
 
 /// Proposes a handover step with `propose`, unless the destination would lose timers.
 ///
@@ -90,16 +90,9 @@ async fn timers_of_level_3(api: &Api) -> Result<Option<String>, SubmitError> {
 }
 
 async fn has_rows(api: &Api, application: &str, table: &str) -> Result<bool, SubmitError> {
-    let read = Read::Scan {
-        application: application.to_owned(),
-        table: table.to_owned(),
-        start: bytes::Bytes::new(),
-        end: None,
-        limit: 1,
-        reverse: false,
-    };
+    let scan = Scan::new(application, table, Range::default(), 1);
     // The caller has confirmed that this node is a current leader.
-    let result = api.read(read, Consistency::Stale).await;
-    let result = result.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
-    Ok(matches!(result.value, ReadValue::Pairs { pairs, .. } if !pairs.is_empty()))
+    let page = api.scan(scan, Consistency::Stale).await;
+    let page = page.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
+    Ok(!page.pairs.is_empty())
 }

@@ -4,11 +4,9 @@ mod lower_level;
 mod stale;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Request, State};
-use axum::http::header;
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use client::wire::{
     CarriedParameters, Code, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
@@ -24,13 +22,10 @@ use super::remote::other_cluster;
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{BarrierProblems, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::http::json::parse;
-use crate::http::media::Media;
-use crate::http::{check_numbers, cursor, index_of, media, write_response};
-use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::http::{check_numbers, cursor};
 use crate::routing::forward::Forward;
-use crate::routing::router::{PendingWrite, Routed};
-use crate::service::Api;
+use crate::routing::router::Routed;
+use crate::service::{Api, Written};
 
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
 problems!(ClientStateProblems: READ);
@@ -48,7 +43,7 @@ impl Parameters for CarriedParameters {
     get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
     responses((status = 200, description = "The serving cluster.", body = HandoverRecord), BarrierProblems),
 )]
-pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
     let index = api.read_barrier(Consistency::Linearizable).await?;
     let catalog = api.cluster.catalog();
     let (served_by, fence) = match &catalog.cluster.service.serving {
@@ -99,11 +94,10 @@ fn successors(catalog: &Catalog) -> String {
     })),
     responses((status = 200, description = "The index of the log entry that applied the step.", body = HandoverDecided), StepProblems),
 )]
-pub(crate) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    media::check_media(request.headers(), Media::Json)?;
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+pub(crate) async fn step(api: Api, request: Request) -> Result<Written<HandoverDecided>, ApiError> {
+    let request = api.buffer_json(request, "a step").await?;
     let form = "{\"cluster\", \"to\", \"change\", \"step\", \"fence\", \"addresses\", \"hold_ms\"}";
-    let requested: HandoverRequest = parse(&request.body, form)?;
+    let requested: HandoverRequest = request.parse_json(form)?;
     check_numbers([Some(requested.change), requested.fence, requested.hold_ms])?;
     let to = u64::from_str_radix(&requested.to, 16).map(ClusterId);
     let to = to.map_err(|_| {
@@ -145,16 +139,12 @@ async fn propose_unless_stale(
     request: Forward,
     requested: HandOver,
     known_fence: Option<Index>,
-) -> Result<Response, ApiError> {
+) -> Result<Written<HandoverDecided>, ApiError> {
     let (body, catalog) = (Body::HandOver(requested.clone()), api.cluster.catalog());
     api.authenticator
         .precheck_entry(&request.principal(), &body.required_action(&catalog))?;
-    let work = PendingWrite {
-        bytes: request.body.len(),
-        repeatable: true,
-        time_max: api.limits.request_time_max,
-        request,
-    };
+    let bytes = request.body.len();
+    let work = api.pending_write(request, bytes, true);
     let propose = |step| {
         let body = work.request.attribute(Body::HandOver(step), &api.cluster.catalog());
         api.cluster.propose(body)
@@ -166,12 +156,12 @@ async fn propose_unless_stale(
         }
     };
     match api.router.route(&work, attempt).await? {
-        Routed::Local(Decision::Done { index }) => Ok(write_response(index, HandoverDecided { index: index.0 })),
+        Routed::Local(Decision::Done { index }) => Ok(Written::Applied(index, HandoverDecided { index: index.0 })),
         Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
         Routed::Local(decision) => Err(codes::unexpected(&decision)),
         Routed::Remote(response) => {
-            api.wait_for_forwarded(index_of(response.headers())).await;
-            Ok(response)
+            api.wait_for_forwarded(&response).await;
+            Ok(Written::Forwarded(response))
         }
     }
 }
@@ -186,12 +176,12 @@ async fn propose_unless_stale(
     request_body(content = Option<ReopenRequest>, description = "Optional.", example = json!({"force": true})),
     responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
 )]
-pub(crate) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+pub(crate) async fn reopen(api: Api, request: Request) -> Result<Written<HandoverDecided>, ApiError> {
+    let request = api.buffer(request, "a step").await?;
     let ReopenRequest { force } = if request.body.is_empty() {
         ReopenRequest::default()
     } else {
-        parse(&request.body, "{\"force\"}")?
+        request.parse_json("{\"force\"}")?
     };
     let others = api.cluster.catalog().cluster.service.others();
     if !force && let Some(address) = find_reachable_node(&api, &others).await {
@@ -207,7 +197,7 @@ pub(crate) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Res
         change: ChangeId(0),
         step: HandoverStep::Reopen,
     });
-    api.propose_and_respond(request, body, true, |index| HandoverDecided { index: index.0 })
+    api.commit(request, body, true, |index| HandoverDecided { index: index.0 })
         .await
 }
 
@@ -237,16 +227,11 @@ pub(crate) async fn find_reachable_node(api: &Api, clusters: &Successors) -> Opt
     ),
 )]
 pub(crate) async fn client_state(
-    State(api): State<Arc<Api>>,
+    api: Api,
     UrlQuery(parameters): UrlQuery<CarriedParameters>,
-) -> Result<Response, ApiError> {
+) -> Result<Vec<u8>, ApiError> {
     let behind =
         cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
     api.read_barrier(Consistency::Linearizable).await?;
-    let client_state = api.cluster.client_state(behind).await?;
-    Ok((
-        [(header::CONTENT_TYPE, "application/octet-stream")],
-        client_state.to_bytes(),
-    )
-        .into_response())
+    Ok(api.cluster.client_state(behind).await?.to_bytes())
 }

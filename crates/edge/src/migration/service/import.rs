@@ -1,16 +1,14 @@
 //! Imports rows that a client sends, from files or etcd. Documents become collection rows, which carry a version counter.
 
 use client::wire::{Code, MigrationRows, MigrationRowsTaken};
-use machine::{
-    Body, ChangeId, Consistency, ImportRows, ImportedRow, Index, Read, ReadValue, Shape, Subject, TableProgress, TimeMs,
-};
+use machine::{Body, ChangeId, Consistency, ImportRows, ImportedRow, Index, Shape, Subject, TableProgress, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::codes::ApiError;
 use crate::documents::collections;
 use crate::documents::service::Stored;
-use crate::service::{Api, Call, Written, propose};
+use crate::service::{Api, Call, Written};
 
 /// Writes the next rows of a table for the migration `id`.
 pub(crate) async fn send_rows(
@@ -72,7 +70,7 @@ pub(crate) async fn send_rows(
         next,
         reached: requested.all.then_some(Index(0)),
     });
-    propose(api, request, body, false, |index| {
+    api.commit(request, body, false, |index| {
         let now = table_progress(&api.cluster.catalog(), ChangeId(id), position);
         MigrationRowsTaken {
             index: index.0,
@@ -110,15 +108,9 @@ async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Res
         let message = format!("document {key:?} is not valid JSON: {error}; nothing was done");
         ApiError::new(Code::Malformed, message)
     })?;
-    let read = Read::Get {
-        application: collections::APPLICATION.to_owned(),
-        table: collection.to_owned(),
-        key: key.to_owned().into(),
-    };
-    let before = match api.read(read, Consistency::Stale).await?.value {
-        ReadValue::Document(row) => row,
-        _ => None,
-    };
+    let (_, before) = api
+        .get(collections::APPLICATION, collection, key.to_owned(), Consistency::Stale)
+        .await?;
     let known = before.as_ref().and_then(|row| Stored::read(row).ok());
     if let Some((row, _)) = before
         .as_ref()

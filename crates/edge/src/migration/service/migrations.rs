@@ -1,7 +1,7 @@
 //! Planning of a migration, which includes creating the collections that it needs.
 
 use client::Admin;
-use client::wire::{Code, Collection, MigrationRequest, MigrationTableSpec, Planned, TableList};
+use client::wire::{Code, Collection, MigrationRequest, Planned, TableList};
 use machine::limits::MANIFEST_ITEMS_MAX;
 use machine::{Body, Catalog, Change, ChangeId, ClusterId, Migration, MigrationTable, PlanMigration, TimeMs};
 
@@ -11,7 +11,7 @@ use crate::documents::collections;
 use crate::http::check_numbers;
 use crate::migration::remote::{announce, cluster_of, other_cluster, remote_error};
 use crate::routing::forward::Forward;
-use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written, propose_plan};
+use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written};
 
 /// The default rate limit, in rows per second. It is high enough to be effectively unlimited.
 const RATE_DEFAULT: u64 = 1_000_000;
@@ -71,7 +71,7 @@ pub(crate) async fn plan_migration(
         rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
         deadline: deadline(api, requested.within_ms),
     };
-    propose_plan(api, request, Body::PlanMigration(plan)).await
+    api.propose_plan(request, Body::PlanMigration(plan)).await
 }
 
 /// Returns the deadline in log time, which stays consistent across leader changes.
@@ -98,7 +98,7 @@ fn find_existing(
 async fn plan_import(api: &Api, request: Forward, requested: &MigrationRequest) -> Result<Written<Planned>, ApiError> {
     let mut tables = Vec::new();
     for table in &requested.tables {
-        for program in table.program.iter() {
+        if let Some(program) = &table.program {
             programs::require_program(api, program).await?;
         }
         tables.push(MigrationTable {
@@ -121,7 +121,7 @@ async fn plan_import(api: &Api, request: Forward, requested: &MigrationRequest) 
         rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
         deadline: deadline(api, requested.within_ms),
     };
-    propose_plan(api, request, Body::PlanMigration(plan)).await
+    api.propose_plan(request, Body::PlanMigration(plan)).await
 }
 
 /// Returns the application's streams in the source cluster, excluding table feeds.
@@ -182,14 +182,8 @@ async fn read_tables(
     tables: &TableList,
 ) -> Result<Vec<MigrationTable>, ApiError> {
     let mut read = Vec::new();
-    for MigrationTableSpec {
-        from,
-        to,
-        program,
-        undo,
-        command,
-    } in &requested.tables
-    {
+    for spec in &requested.tables {
+        let from = &spec.from;
         if tables.tables.iter().all(|table| table.name != *from) {
             let names: Vec<&str> = tables.tables.iter().map(|table| table.name.as_str()).collect();
             let detail = format!(
@@ -199,17 +193,17 @@ async fn read_tables(
             );
             return Err(ApiError::new(Code::UnknownTable, detail));
         }
-        let to = to.as_ref().unwrap_or(from);
+        let to = spec.to.as_ref().unwrap_or(from);
         require_collection(api, context, source, &requested.application, from, to).await?;
-        for program in program.iter().chain(undo) {
+        for program in spec.program.iter().chain(&spec.undo) {
             programs::require_program(api, program).await?;
         }
         read.push(MigrationTable {
             from: from.clone(),
             to: to.clone(),
-            program: adapt_program(&requested.application, program.as_ref()),
-            undo: adapt_program(&requested.application, undo.as_ref()),
-            command: command.clone().unwrap_or_default(),
+            program: adapt_program(&requested.application, spec.program.as_ref()),
+            undo: adapt_program(&requested.application, spec.undo.as_ref()),
+            command: spec.command.clone().unwrap_or_default(),
         });
     }
     Ok(read)

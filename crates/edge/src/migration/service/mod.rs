@@ -12,7 +12,7 @@ pub(super) use self::migrations::plan_migration;
 use super::remote::{announce, cluster_of, other_cluster};
 use crate::codes::ApiError;
 use crate::http::check_numbers;
-use crate::service::{Api, Call, RequestContext, Written, propose_plan};
+use crate::service::{Api, Call, RequestContext, Written};
 
 /// The default time for which the source cluster may hold requests, in milliseconds.
 pub(crate) const HOLD_MS: u64 = 5000;
@@ -40,5 +40,5 @@ pub(super) async fn plan_takeover(
         hold_ms: input.hold_ms.unwrap_or(HOLD_MS),
         excluded: input.leave_behind,
     };
-    propose_plan(api, request, Body::PlanTakeover(plan)).await
+    api.propose_plan(request, Body::PlanTakeover(plan)).await
 }

@@ -20,7 +20,7 @@ use machine::{
     ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, UpdateMember, Version,
 };
 
-use crate::apps::changes;
+use crate::apps::service::step_named;
 use crate::documents::collections;
 use crate::http::json::parse;
 use crate::members;
@@ -96,7 +96,7 @@ impl Operation {
             Operation::UnsetSetting => Body::ChangeSetting(setting(None)?),
             Operation::TakeStep => Body::ChangeStep(ChangeStep {
                 change: change?,
-                step: changes::step_named(route.value("{step}")).ok()?,
+                step: step_named(route.value("{step}")).ok()?,
                 reason: String::new(),
             }),
             // These entries are deliberately invalid, so that apply always rejects them.

@@ -15,8 +15,7 @@ use machine::{Body, Catalog, Decision, Feature, Requester, SubmitError};
 pub(crate) use self::entries::Operation;
 use super::route_permission::RequestTarget;
 use crate::codes::ApiError;
-use crate::http::media::{self, Media};
-use crate::limits::{CATCH_UP_TIME_MAX, DOCUMENT_BODY_BYTES_MAX};
+use crate::limits::CATCH_UP_TIME_MAX;
 use crate::routing::router;
 use crate::service::Api;
 
@@ -38,37 +37,21 @@ impl Rejection<'_> {
     /// Returns an error if there is no leader, or if apply did not reject the entry. The client must get this error
     /// instead of the rejection.
     pub async fn record(self, api: &Api) -> Result<(), ApiError> {
-        let Rejection {
-            operation,
-            route: requested,
-            principal,
-            body,
-            catalog,
-        } = self;
-        let Some(entry) = operation.entry(requested, &body, catalog) else {
+        let Rejection { principal, catalog, .. } = self;
+        let Some(entry) = self.operation.entry(self.route, &self.body, catalog) else {
             return Ok(());
         };
         // A route can require more permissions than its entry does. Do not propose the entry if the caller has the
         // entry's permission, because apply would accept it.
         let is_denied =
             catalog.has(Feature::Access) && !catalog.allows(principal.caller.as_ref(), &entry.required_action(catalog));
-        let now = api.environment.clock.now();
-        if !is_denied
-            || !api
-                .authenticator
-                .transport
-                .rejections
-                .may_be_logged(principal.name(), now)
-        {
+        let (now, rejections) = (api.environment.clock.now(), &api.authenticator.transport.rejections);
+        if !is_denied || !rejections.may_be_logged(principal.name(), now) {
             return Ok(());
         }
         let time_max = api.limits.request_time_max;
-        let proposed = timeout(
-            &api.environment,
-            time_max,
-            propose(api, entry.requested_by(principal.clone())),
-        )
-        .await;
+        let proposal = propose(api, entry.requested_by(principal.clone()));
+        let proposed = timeout(&api.environment, time_max, proposal).await;
         match proposed.map_err(|_| router::too_slow(time_max))? {
             Ok(Decision::Refused { .. }) => Ok(()),
             Ok(_) => Err(ApiError::new(
@@ -88,10 +71,10 @@ impl Rejection<'_> {
 
 /// Reads the body of a rejected request if the audit stream shows a part of it. Otherwise, and after any error, returns nothing.
 pub(crate) async fn read_body(api: &Api, operation: Operation, request: Request) -> Bytes {
-    if !operation.is_described_by_body() || media::check_media(request.headers(), Media::Json).is_err() {
+    if !operation.is_described_by_body() {
         return Bytes::new();
     }
-    let buffered = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body").await;
+    let buffered = api.buffer_json(request, "this body").await;
     buffered.map(|request| request.body).unwrap_or_default()
 }
 
