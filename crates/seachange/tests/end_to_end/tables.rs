@@ -210,8 +210,8 @@ async fn rekeying_works_unless_keys_collide() {
         &["app", "upgrade", "ledger", &by_owner, "--finalize"],
     );
     assert_mentions(&clash, &["\"c\"", "\"a\""]);
-    let moved = &line.json(&["app", "show", "ledger"])["moves"][0];
-    assert_eq!([&moved["clashes"], &moved["failed"]], [1, 0]);
+    let progress = &line.json(&["app", "show", "ledger"])["moves"][0];
+    assert_eq!([&progress["clashes"], &progress["failed"]], [1, 0]);
     let change = line.last_change();
     assert_eq!(change.blockers[0].code, "unfit_rows");
     line.ok(&["change", "abort", &change.id.to_string()]);
