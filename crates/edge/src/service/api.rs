@@ -6,8 +6,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::response::Response;
 use client::wire::{self, Code, Planned};
 use environment::channel::{Semaphore, oneshot};
 use environment::{Environment, timeout};
@@ -125,7 +125,7 @@ impl Api {
             Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
             Routed::Local(decision) => Ok(Routed::Local(decision)),
             Routed::Remote(response) => {
-                self.wait_for_forwarded(&response).await;
+                self.wait_for_forwarded(response.headers()).await;
                 Ok(Routed::Remote(response))
             }
         }
@@ -227,8 +227,8 @@ impl Api {
     }
 
     /// Waits briefly until this node has applied the entry that the leader's response refers to.
-    pub(crate) async fn wait_for_forwarded(&self, response: &Response) {
-        if let Some(index) = index_of(response.headers()) {
+    pub(crate) async fn wait_for_forwarded(&self, headers: &HeaderMap) {
+        if let Some(index) = index_of(headers) {
             self.wait_for_applied(index).await;
         }
     }

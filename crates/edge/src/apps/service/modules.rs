@@ -57,7 +57,7 @@ pub(crate) async fn store_module(api: &Api, call: Call<Module>) -> Result<Writte
             Ok(Written::Applied(index, stored))
         }
         Routed::Remote(response) => {
-            api.wait_for_forwarded(&response).await;
+            api.wait_for_forwarded(response.headers()).await;
             Ok(Written::Forwarded(response))
         }
     }

@@ -160,7 +160,7 @@ async fn propose_unless_stale(
         Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
         Routed::Local(decision) => Err(codes::unexpected(&decision)),
         Routed::Remote(response) => {
-            api.wait_for_forwarded(&response).await;
+            api.wait_for_forwarded(response.headers()).await;
             Ok(Written::Forwarded(response))
         }
     }
