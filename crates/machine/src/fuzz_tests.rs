@@ -7,11 +7,11 @@ use std::fmt::Debug;
 use proptest::prelude::*;
 
 use crate::allocations::peak_bytes;
-use crate::apply::sessions::{RequestHash, Session, Sessions};
 use crate::log::codec::Codec;
 use crate::log::entry::tests::{manifest, one_of_each};
 use crate::mutations::{cases, hostile};
 use crate::state::machine::Position;
+use crate::state::sessions::{RequestHash, Session, Sessions};
 use crate::*;
 
 /// The maximum memory use per input byte. The worst case is a change record in a map, which needs several hundred bytes

@@ -9,12 +9,14 @@
 pub mod apply;
 pub mod apps;
 pub mod change;
+mod command;
 pub mod kafka;
 pub mod limits;
 pub mod log;
 pub mod manifest;
 pub mod members;
 pub mod migration;
+mod outcome;
 mod ports;
 mod security;
 mod state;
@@ -31,80 +33,99 @@ mod fuzz_tests;
 #[path = "../../../testing/mutations.rs"]
 mod mutations;
 
-pub use apply::excerpt::truncate_middle;
-pub use apply::failure::{Cause, Failure, FailureCode, TransformFailure};
-pub use apply::refusal::refused;
-pub use apply::reply::{Outcome, Reply};
-pub use apply::skip::{ReasonTooLong, SkipEntry, Skipped, skip_in};
-pub use apps::PurgeTable;
-pub use apps::archive::{ArchiveSummary, ArchivedVersion};
-pub use apps::contract::events::{Downcast, DowncastChain, EventContract, apply_downcasts};
-pub use apps::contract::{CommandSchema, Contract, TRANSFORM, TransformError, Upcast, compiles, transform};
-pub use apps::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch};
-pub use apps::gc::{DropModule, RetireVersion};
-pub use apps::rehearsal::{
+pub use apply::skip::{ReasonTooLong, skip_in};
+pub use apps::Report;
+pub use apps::archive::ArchivedVersion;
+pub use apps::contract::events::{DowncastChain, apply_downcasts};
+pub use apps::conversion::next_batch;
+pub use apps::model::breaks::Break;
+pub use apps::model::contract::{CommandSchema, Contract, TRANSFORM, Upcast};
+pub use apps::model::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted};
+pub use apps::model::events::{Downcast, EventContract};
+pub use apps::model::rehearsal::{
     Aspect, DeclaredDifference, Expected, Findings, OpenWindow, ParseExpectedError, Rehearsal, RehearsalPlan, Sample,
-    Window, WindowReport,
+    Tally, Window, WindowReport,
 };
-pub use apps::usage::Usage;
-pub use apps::verification::{AssignVerification, Verification, VerificationReport, VerifiedRows, verify_rows};
-pub use apps::{AutomaticRevert, Break, RevertCause, RowTally, SafeguardState, Safeguards, Tally};
+pub use apps::model::retention::{ArchiveSummary, DropModule, PurgeTable, RetireVersion};
+pub use apps::model::safeguards::{AutomaticRevert, RevertCause, SafeguardState, Safeguards};
+pub use apps::model::usage::Usage;
+pub use apps::model::verification::{AssignVerification, RowTally, Verification, VerificationReport, VerifiedRows};
+pub use apps::verification::verify_rows;
 pub use change::level::features::Feature;
-pub use change::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
-pub use change::{
-    Blocker, BlockerKind, Caution, Change, ChangeEvent, ChangeEventKind, FaultTolerance, FaultTolerancePhase,
-    MemberAttributes, MemberCatalog, MemberUpdate, MembershipOptions, NamedNode, Newcomer, NextLevel, PlanDirection,
-    PlanMembers, Raise, Recover, Recovered, Report, Roster, Stage, Subject, Trigger, UNNAMED, UpdateMember, Upgrade,
-    When, may_fail, next_level,
-};
-pub use change::{
-    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
-    PlanMigration, StreamProgress, TableProgress,
-};
-pub use change::{PlanSecurity, Security, SecurityChange};
+pub use change::level::{NextLevel, next_level};
+pub use change::model::blocker::{Blocker, BlockerKind};
+pub use change::model::history::{ChangeEvent, ChangeEventKind, Trigger};
+pub use change::model::record::{Change, Raise, Readiness, Stage, Subject, Upgrade};
+pub use command::context::timer_version::{TIMER_VERSION_PREFIX, timer_command};
+pub use command::transform::{TransformError, compiles, transform};
 pub use log::digest::{RowHash, StateDigest};
+pub use log::entry::callers::Attributed;
+pub use log::entry::skip::{SkipEntry, Skipped};
 pub use log::entry::{
     Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, HandOver, HandoverStep, IdempotencyKey,
     ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards, ProceedWithout,
-    PurgeApplication, RaiseWithout, Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request,
+    PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request,
     RequestTooLarge, RequestView, RequestWithCaller, RequestsBy, RunTimers, Step, TrimStreams, pack,
 };
-pub use log::history::HistoryId;
 pub use log::ids::{
     ChangeId, ClusterId, Digest, GroupId, Index, Level, MeterNumber, NodeId, Offset, Sequence, SessionId, Shape,
     TableId, Term, TimeMs, Version,
 };
+pub use log::row::Row;
 pub use manifest::{DOCUMENTS, EVENT_VERSION_FIRST, Manifest};
-pub use migration::cutover::{Fence, Service, Serving, Successors};
+pub use members::model::{
+    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberUpdate, MembershipOptions,
+    NamedNode, Newcomer, PlanDirection, PlanMembers, Recover, Recovered, Roster, UpdateMember, When,
+};
+pub use members::{UNNAMED, may_fail};
+pub use migration::model::cutover::{
+    ClientStateRow, Fence, PlanTakeover, Service, Serving, StepTakeover, Successors, Takeover, TakeoverStep,
+};
+pub use migration::model::import::{
+    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
+    PlanMigration, StreamProgress, TableProgress,
+};
+pub use migration::takeover::ActiveConfig;
+pub use outcome::decision::{Decision, refused};
+pub use outcome::excerpt::truncate_middle;
+pub use outcome::failure::{Cause, Failure, FailureCode, Removed, TransformFailure};
+pub use outcome::reply::{Outcome, Reply};
+pub use ports::stop::Stop;
 pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
     ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
-    CopyListing, CopySnapshot, Decision, Disks, Event, EventPage, EventView, Fetched, Forwarding, LossyDocument,
-    MemberStatus, Misuse, NotReady, Overview, Pair, Pending, Problem, ProblemKind, Read, ReadError, ReadResponse,
-    ReadValue, Reads, Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead,
-    StateTxn, Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
+    CopyListing, CopySnapshot, Disks, Event, EventPage, EventView, Fetched, Forwarding, LossyDocument, MemberStatus,
+    Misuse, NotReady, Overview, Pair, Pending, Problem, ProblemKind, Read, ReadError, ReadResponse, ReadValue, Reads,
+    Rehearser, Role, Scanned, Schedule, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn,
+    Status, StreamStatus, Streams, SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial,
+    TrialResult,
 };
-pub use ports::{Schedule, TimerBacklog};
-pub use security::access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, Grant, Holder, OWNER,
-    ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
+pub use security::access::{Permission, upload_name};
+pub use security::model::access::{
+    ANONYMOUS, AUDIT_STREAM, Access, Caller, Holder, OWNER, Requester, ScramKeys, Token, TokenId, Verdict,
 };
-pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed, Section};
+pub use security::model::action::Action;
+pub use security::model::change::ChangeAccess;
+pub use security::model::grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Right};
+pub use security::model::tls::{PlanSecurity, Security, SecurityChange};
+pub use state::catalog::history::HistoryId;
+pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Section};
 pub use state::checkpoint_meta::{CheckpointMeta, RowSums};
 pub use state::comparison::{Comparison, Difference};
-pub use state::machine::{LEVEL_MAX, Machine, NODE_TABLE, Output, SYSTEM_TABLE, Stop, World};
+pub use state::machine::{LEVEL_MAX, Machine, Output, World};
 pub use state::restore::{catalog_in, level_in, restore_row};
 pub use state::settings::{ChangeSetting, Setting};
-pub use streams::consumers::{Consumer, Consumers};
-pub use tables::feeds::{Feed, Feeds, RowChange, SwitchFeed, feed_of};
-pub use tables::indexes::{
-    DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex, covers, name_of, next_drop,
-    next_fill, row_key,
+pub use state::system::{NODE_TABLE, SYSTEM_TABLE};
+pub use streams::model::{Consumer, Consumers};
+pub use tables::feeds::RowChange;
+pub use tables::indexes::{name_of, next_drop, next_fill};
+pub use tables::model::feeds::{Feed, Feeds, SwitchFeed, feed_of};
+pub use tables::model::indexes::bounds::{covers, row_key};
+pub use tables::model::indexes::{DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex};
+pub use tables::model::moves::{
+    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove,
 };
-pub use tables::moves::{
-    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove, next_move,
-};
-pub use tables::timers::{
-    EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command,
-};
+pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
+pub use tables::moves::next_move;
+pub use tables::timers::FAILED_TIMERS;
 pub use wording::{translate, translate_with};

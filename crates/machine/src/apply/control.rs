@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::refusal::refused;
-use crate::apps::{conversion, gc};
-use crate::state::machine::{MODULE_TABLE, Machine, Stop, World};
-use crate::state::settings;
+use crate::apps::{self, conversion, gc, rehearsal, verification};
+use crate::change::{dispatch, level};
+use crate::state::machine::{Machine, World};
+use crate::state::system::MODULE_TABLE;
 use crate::{
-    Body, Caller, Comparison, Decision, Digest, Genesis, Index, Level, Module, ModuleChunk, RaiseWithout, ReportDigest,
-    Row, RowHash, Shape, change, limits,
+    Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, Genesis, Index, Level, Module, ModuleChunk,
+    RaiseWithout, ReportDigest, Row, RowHash, Shape, Stop, limits, refused,
 };
 
 impl Machine {
@@ -32,20 +32,20 @@ impl Machine {
                     .and(Ok(Decision::Done { index }))?,
                 Err(refusal) => refusal,
             },
-            Body::PlanApplication(plan) => change::plan_application(self.catalog_mut(), index, time, plan),
-            Body::PlanWithSafeguards(planned) => change::plan_with_safeguards(self.catalog_mut(), index, time, planned),
-            Body::NodeReady(report) => change::node_ready(self.catalog_mut(), index, time, report),
+            Body::PlanApplication(plan) => apps::plan_application(self.catalog_mut(), index, time, plan),
+            Body::PlanWithSafeguards(planned) => apps::plan_with_safeguards(self.catalog_mut(), index, time, planned),
+            Body::NodeReady(report) => dispatch::node_ready(self.catalog_mut(), index, time, report),
             Body::ChangeStep(step) => self.apply_step(index, &step, world)?,
-            Body::ProceedWithout(requested) => change::go_on_without(self.catalog_mut(), index, time, requested),
+            Body::ProceedWithout(requested) => apps::go_on_without(self.catalog_mut(), index, time, requested),
             Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
-            Body::ChangeSetting(requested) => settings::change(self.catalog_mut(), index, &requested),
+            Body::ChangeSetting(requested) => change(self.catalog_mut(), index, &requested),
             Body::RegisterNode(node) => crate::members::register(self.catalog_mut(), node),
             Body::Tick => Decision::Done { index },
-            Body::RaiseLevel(level) => change::raise(self.catalog_mut(), index, time, with_all_members(level)),
+            Body::RaiseLevel(level) => level::raise(self.catalog_mut(), index, time, with_all_members(level)),
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
-            Body::RaiseWithout(requested) => change::raise(self.catalog_mut(), index, time, requested),
+            Body::RaiseWithout(requested) => level::raise(self.catalog_mut(), index, time, requested),
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
             Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
@@ -55,8 +55,8 @@ impl Machine {
             Body::CleanTopics(step) => self.clean_topics(index, &step, world)?,
             Body::MarkDigest => self.mark_digest(index),
             Body::ReportDigest(report) => self.report_digest(index, &report),
-            Body::OpenWindow(open) => change::open_window(self.catalog_mut(), index, time, open),
-            Body::Rehearsed(said) => change::record_findings(self.catalog_mut(), index, time, said),
+            Body::OpenWindow(open) => rehearsal::open_window(self.catalog_mut(), index, time, open),
+            Body::Rehearsed(said) => rehearsal::record_findings(self.catalog_mut(), index, time, said),
             Body::ConvertRows(convert) => self.convert_rows(index, &convert, world)?,
             Body::FillIndex(fill) => self.fill_index(index, &fill, world)?,
             Body::FillTable(fill) => self.fill_table(index, &fill, world)?,
@@ -64,8 +64,8 @@ impl Machine {
             Body::ResolveTimers(request) => self.resolve_timers(index, &request, world)?,
             Body::SwitchFeed(requested) => self.switch_feed(index, &requested),
             Body::DropIndex(requested) => self.drop_index(index, &requested, world)?,
-            Body::AssignVerification(assign) => change::assign(self.catalog_mut(), index, time, assign),
-            Body::Verified(said) => change::record_verification(self.catalog_mut(), index, time, said),
+            Body::AssignVerification(assign) => verification::assign(self.catalog_mut(), index, time, assign),
+            Body::Verified(said) => verification::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
             Body::ControlConversion(control) => conversion::control(self.catalog_mut(), index, &control),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
@@ -245,4 +245,22 @@ fn misrouted(body: &Body) -> Result<Decision, Stop> {
             "an entry was dispatched to the wrong handler: {other:?}"
         ))),
     }
+}
+
+/// Changes a setting. Refuses a value that is out of range.
+pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSetting) -> Decision {
+    let ChangeSetting { setting, value } = request;
+    let range = setting.range();
+    match value {
+        Some(value) if !range.contains(value) => {
+            let (name, min, max) = (setting.name(), range.start(), range.end());
+            return refused(
+                "setting_out_of_range",
+                format!("invalid value {value} for {name}: it must be between {min} and {max}"),
+            );
+        }
+        Some(value) => drop(catalog.cluster.settings.insert(*setting, *value)),
+        None => drop(catalog.cluster.settings.remove(setting)),
+    }
+    Decision::Done { index }
 }

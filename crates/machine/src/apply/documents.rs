@@ -3,11 +3,12 @@
 //! A change of a collection's rules can require an update of its existing documents. The update is started by the entry
 //! that switches the version, so it cannot be lost if the node that requested the change fails.
 
-use super::{CommandContext, Tables, WriteOrigin};
-use crate::state::machine::{Machine, Stop, World};
-use crate::tables::json;
-use crate::tables::json::Items;
-use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, TIMERS, change};
+use crate::change::dispatch;
+use crate::command::context::{CommandContext, Tables};
+use crate::command::run::WriteOrigin;
+use crate::state::machine::{Machine, World};
+use crate::tables::model::json::{self, Items};
+use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, Stop, TIMERS};
 
 const APPLICATION: &str = "documents";
 
@@ -20,7 +21,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let time = self.position.time;
-        let decision = change::take_step(self.catalog_mut(), index, time, step);
+        let decision = dispatch::take_step(self.catalog_mut(), index, time, step);
         let change = self.catalog.upgrade_record(step.change);
         let has_switched = change.is_some_and(|(_, change, upgrade)| {
             upgrade.application == APPLICATION && change.switch_index == Some(index)

@@ -1,35 +1,26 @@
 //! Application of log entries to the state machine.
 
-mod context;
 mod control;
 mod documents;
-mod effects;
-pub(crate) mod excerpt;
-pub mod failure;
-mod internal;
-pub(crate) mod refusal;
-pub(crate) mod reply;
+mod persistence;
+mod read;
 pub(crate) mod requests;
-pub(crate) mod sessions;
 pub(crate) mod skip;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use context::{CommandContext, DirectedMove, Indexing, NoContext, Tables, expiry_time};
+pub use crate::outcome::failure;
 
-pub(crate) use effects::Effects;
-pub(crate) use internal::Origin;
-pub(crate) use requests::{
-    CommandPosition, CommandResult, Keep, WriteOrigin, command_outcome, replace_row, required_upcasts, trap_failure,
-    upcast_payload,
-};
+use std::collections::BTreeSet;
 
-use crate::apps::archive;
+use crate::apps::{archive, report};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::log::entry::Head;
 use crate::security::access;
-use crate::state::machine::{Machine, Output, Stop, World};
-use crate::{Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, Requester};
+use crate::state::machine::{Machine, Output, World};
+use crate::{
+    Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, NodeId, RaiseWithout, Requester, Stop,
+};
 
 impl Machine {
     /// Applies the entry at `index`, which must directly follow [`Machine::applied`].
@@ -83,7 +74,7 @@ impl Machine {
     }
 
     /// Updates timers and expiry holds after anything that may have changed an active version or the level.
-    fn after_switch(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
+    pub(crate) fn after_switch(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
         self.follow_expiry_rules(index, world)?;
         self.retry_after_switch(world)
     }
@@ -133,11 +124,6 @@ impl Machine {
         Ok(())
     }
 
-    pub(crate) fn advance_time(&mut self, stamp: crate::TimeMs) {
-        // Log time never decreases, even if a leader's clock does.
-        self.position.time = self.position.time.max(stamp);
-    }
-
     pub(crate) fn level_unknown(&self, level_max: Level) -> Option<String> {
         let level = self.catalog.cluster.level;
         (level > level_max).then(|| {
@@ -146,6 +132,17 @@ impl Machine {
                  binary"
             )
         })
+    }
+
+    /// Applies the Raft membership entry at `index`.
+    pub fn apply_members(&mut self, index: Index, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
+        let catalog = self.catalog_mut();
+        catalog.voters = voters;
+        catalog.learners = learners;
+        let time = self.position.time;
+        report::settle_readiness(self.catalog_mut(), index, time);
+        crate::members::settle(self.catalog_mut(), (index, time));
+        self.position.applied = index;
     }
 }
 

@@ -6,8 +6,11 @@
 
 use crate::log::codec::{Codec, Reader};
 use crate::log::entry::Head;
-use crate::state::machine::{Machine, Output, Stop};
-use crate::{Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Level, Outcome, Reply, TimeMs, limits, record};
+use crate::state::machine::{Machine, Output};
+use crate::{
+    Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Level, Outcome, Reply, SkipEntry, Skipped, Stop, limits,
+    refused,
+};
 
 /// The reason given for a skip exceeds its size limit.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,38 +19,6 @@ pub struct ReasonTooLong;
 
 /// The kind number of [`Body::SkipEntry`].
 pub(crate) const SKIP_ENTRY: u64 = 25;
-
-/// An operator's decision that every node skips an entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SkipEntry {
-    /// The index of the entry to skip. It must precede this decision.
-    pub entry: Index,
-    /// The reason, which is recorded for later reference.
-    pub reason: String,
-}
-record!(SkipEntry { entry, reason });
-
-/// The permanent record of a skipped entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Skipped {
-    /// The index of the entry that contains the decision.
-    pub by: Index,
-    /// The log time of the skipped entry.
-    pub time: TimeMs,
-    /// The digest of the skipped entry's bytes.
-    pub digest: Digest,
-    /// The number of commands in the entry, or `None` for a control entry.
-    pub commands: Option<u64>,
-    /// The reason that the operator gave.
-    pub reason: String,
-}
-record!(Skipped {
-    by,
-    time,
-    digest,
-    commands,
-    reason
-});
 
 /// Returns the skip decision in an encoded entry, if it contains one.
 #[must_use]
@@ -116,7 +87,7 @@ impl Machine {
                 replies.iter().for_each(|reply| reply.encode_for_digest(catalog, trail));
                 Output::Replies(replies)
             }
-            None => Output::Decision(super::refusal::refused("entry_skipped", cause.message())),
+            None => Output::Decision(refused("entry_skipped", cause.message())),
         };
         let skipped = Skipped {
             by,
@@ -138,7 +109,7 @@ impl Machine {
         let entry = skip.entry;
         if entry >= index {
             let reason = format!("cannot skip entry {entry}: only an entry that is already in the log can be skipped");
-            return Ok(super::refusal::refused("entry_ahead", reason));
+            return Ok(refused("entry_ahead", reason));
         }
         if self.catalog.skipped.contains_key(&entry) {
             Ok(Decision::Done { index })
@@ -171,9 +142,9 @@ impl SkipEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::sessions::SessionLookup;
     use crate::log::entry::tests::one_of_each;
-    use crate::{FailureCode, IdempotencyKey, LEVEL_MAX, Request, Sequence, SessionId};
+    use crate::state::sessions::SessionLookup;
+    use crate::{FailureCode, IdempotencyKey, LEVEL_MAX, Request, Sequence, SessionId, TimeMs};
 
     fn decision(entry: u64) -> SkipEntry {
         SkipEntry {

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
-use crate::change::settle_readiness;
+use super::report::settle_readiness;
 use crate::{
     Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Readiness, Stage,
-    TimeMs,
+    TimeMs, refused,
 };
 
 /// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.

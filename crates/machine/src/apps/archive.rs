@@ -4,37 +4,23 @@
 //! An archived version remains readable. The catalog keeps the facts about it that apply needs: its shapes and its
 //! streams.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::plan::forget_contract;
-use crate::apply::replace_row;
+use crate::command::run::replace_row;
 use crate::log::codec::{Codec, Error, Reader};
-use crate::state::machine::{ARCHIVE_TABLE, Machine, Stop, World};
+use crate::state::machine::{Machine, World};
+use crate::state::system::ARCHIVE_TABLE;
+use crate::tables::model::indexes::bounds;
 use crate::{
     ApplicationVersion, Body, Catalog, Change, Contract, Downcast, Feature, Index, Read, ReadError, ReadValue, Row,
-    Safeguards, Shape, StateRead, Version, limits, record,
+    Safeguards, Shape, StateRead, Stop, Version, limits,
 };
 
 /// The table name under which [`ArchivedVersion::read`] finds a version. No application table can have this name.
 const ARCHIVE: &str = "/archive";
-
-/// The facts that the catalog retains about an application's archived versions.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ArchiveSummary {
-    /// The highest archived version.
-    pub(crate) newest: Version,
-    /// For each existing table, the shapes that these versions wrote, and the last version that wrote each.
-    shapes: BTreeMap<String, BTreeMap<Shape, Version>>,
-    /// The streams that these versions declared.
-    pub(crate) streams: BTreeSet<String>,
-}
-record!(ArchiveSummary {
-    newest,
-    shapes,
-    streams
-});
 
 /// A version that was moved out of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -229,7 +215,7 @@ impl Machine {
 
     /// Deletes up to `count` archived versions of an application that is being purged, and returns how many it deleted.
     pub(crate) fn delete_archive(&mut self, name: &str, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
-        let range = crate::tables::indexes::prefix_range(row_key(name, b""));
+        let range = bounds::prefix_range(row_key(name, b""));
         let mut keys = Vec::new();
         let mut collect = |key: &[u8], _: &Row| {
             keys.push(Bytes::copy_from_slice(key));

@@ -1,12 +1,15 @@
 //! Automatic reverts, triggered by the safeguards in a change's plan.
 
-use crate::apply::{CommandPosition, Keep, Tables, required_upcasts};
+use super::steps;
+use crate::change::lifecycle;
+use crate::command::context::Tables;
+use crate::command::run::{CommandPosition, Keep, required_upcasts};
 use crate::log::codec::Codec;
 use crate::log::entry::RequestView;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::{
-    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Index, Outcome, RevertCause, SafeguardState, Trigger,
-    Upcast, Version, change,
+    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Index, Outcome, RevertCause, SafeguardState, Stop,
+    Trigger, Upcast, Version,
 };
 
 impl Machine {
@@ -16,7 +19,7 @@ impl Machine {
             return;
         }
         let at = AutomaticRevert { index, position: 0 };
-        for id in change::overdue(&self.catalog, self.position.time) {
+        for id in lifecycle::overdue(&self.catalog, self.position.time) {
             let safeguards = self
                 .catalog
                 .safeguard_states
@@ -124,7 +127,7 @@ impl Machine {
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
         let cause =
             Some(cause).filter(|_| safeguard_state.is_some_and(|safeguard_state| safeguard_state.safeguards.thorough));
-        change::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
+        steps::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.
         id.encode(&mut self.trail);

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use super::plan::{forget_contract, store_contract};
 use super::steps::{abort, activate, finalize};
 use super::{gc, preconditions};
-use crate::apply::refusal::refused;
 use crate::tables::indexes;
 use crate::{
-    Application, ApplicationVersion, Catalog, Code, Contract, Decision, Index, Manifest, Module, PlanApplication,
-    Safeguards, Shape, Stage, TimeMs,
+    Application, ApplicationVersion, Catalog, Code, Contract, Decision, Index, Machine, Manifest, Module,
+    PlanApplication, Safeguards, Shape, Stage, TimeMs, refused,
 };
 
 /// Activates a version without a change, to simulate what would have happened. Ends any running change of the
@@ -90,4 +89,29 @@ fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Sha
         }
     }
     Ok(())
+}
+
+impl Machine {
+    /// Activates a version from the next entry on, without adding an entry to the log. Log indexes are unchanged, and
+    /// so are the session ids and random numbers that derive from them.
+    ///
+    /// This is only for replay, which explores what would have happened, and the caller must provide the code. If the
+    /// version can be run although a plan for it would be refused, returns those refusals.
+    ///
+    /// # Errors
+    /// Returns the refusal if the version's results would be meaningless.
+    pub fn force_version(
+        &mut self,
+        manifest: crate::Manifest,
+        contract: crate::Contract,
+        code: crate::Code,
+    ) -> Result<Vec<Decision>, Decision> {
+        let index = self.position.applied;
+        // Modify a copy, so that a refusal leaves the catalog unchanged.
+        let mut catalog = Catalog::clone(&self.catalog);
+        let refusals = force(&mut catalog, index, manifest, contract, code)?;
+        *self.catalog_mut() = catalog;
+        self.deadline = self.catalog.deadline();
+        Ok(refusals)
+    }
 }

@@ -10,77 +10,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
 use crate::{
-    Application, ApplicationVersion, Catalog, Code, Decision, Digest, Index, Manifest, Module, Shape, TRANSFORM,
-    TimeMs, Version, limits, record,
+    Application, ApplicationVersion, Catalog, Code, Decision, Digest, DropModule, Index, Manifest, Module,
+    RetireVersion, Shape, TRANSFORM, TimeMs, Version, limits, refused,
 };
 
-/// The leader's request to retire a version that can no longer be called.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetireVersion {
-    pub application: String,
-    pub version: Version,
-}
-record!(RetireVersion { application, version });
-
-/// The leader's request to delete an unused module.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DropModule {
-    /// The module's digest.
-    pub module: Digest,
-}
-record!(DropModule { module });
-
 impl Catalog {
-    /// Returns whether a version is retired.
-    #[must_use]
-    pub fn is_retired(&self, name: &str, version: Version) -> bool {
-        self.retired
-            .get(name)
-            .is_some_and(|versions| versions.contains(&version))
-    }
-
-    /// Returns the application's versions that have been active and are not retired, in ascending order. Apply may call
-    /// any of them.
-    pub(crate) fn retained_versions(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
-        let gone = self.retired.get(name);
-        let is_gone = move |number: Version| gone.is_some_and(|versions| versions.contains(&number));
-        let application = self.applications.get(name).into_iter();
-        application
-            .flat_map(|application| application.versions.values().map(move |version| (application, version)))
-            .filter(move |(application, version)| {
-                let number = version.manifest.version;
-                !is_gone(number) && application.was_ever_active(number)
-            })
-            .map(|(_, version)| version)
-    }
-
-    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
-    ///
-    /// `reader` itself is preferred, because another version may have been reverted for converting rows incorrectly.
-    /// Next comes `candidate`, and then the newest retained version. Only retained versions are known to be prepared on
-    /// every node, and only the newer of two versions can know the older one's shape.
-    pub(crate) fn converter<'a>(
-        &'a self,
-        reader: &'a ApplicationVersion,
-        candidate: Option<&'a ApplicationVersion>,
-        table: &str,
-        from: Shape,
-        to: Shape,
-    ) -> Option<&'a ApplicationVersion> {
-        let retained = self.retained_versions(&reader.manifest.application).rev();
-        std::iter::once(reader)
-            .chain(candidate)
-            .chain(retained)
-            .find(|version| {
-                version.manifest.table(table).is_some_and(|spec| {
-                    (spec.shape == from && spec.converts.contains(&to))
-                        || (spec.shape == to && spec.converts.contains(&from))
-                })
-            })
-    }
-
     /// Returns the application's callable versions: the active one, the old and new versions of a running change, and
     /// the versions that convert rows for any of them.
     pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::breaks::{Break, broken_events, dropped_commands};
-use crate::apply::refusal::refused;
+use super::breaks::{broken_events, dropped_commands};
 use crate::tables::moves;
 use crate::{
-    ApplicationVersion, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected, Feature,
-    Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade, limits,
+    ApplicationVersion, Break, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected,
+    Feature, Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade,
+    limits, refused,
 };
 
 /// The newest version of the fuel metering rules that every level 1 binary supports.

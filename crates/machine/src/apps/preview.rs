@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::breaks::{Break, broken_events, dropped_commands, tables_dropped};
+use super::breaks::{broken_events, dropped_commands, tables_dropped};
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
 use crate::tables::moves;
 use crate::{
-    Aspect, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan, Safeguards,
-    TableIndex, Upcast, Version,
+    Aspect, Break, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan,
+    Safeguards, TableIndex, Upcast, Version,
 };
 
 /// The predicted result of a plan, given the current catalog.

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
-use crate::apply::refusal::refused;
-use crate::apply::requests::replace_row;
+use super::preconditions;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, Decision, Index, Migration, Offset, PurgeApplication, RemoveApplication, Removed, TRANSFORM, TableId,
-    Version, change, limits,
+    Catalog, Decision, Index, Migration, Offset, PurgeApplication, RemoveApplication, Removed, Stop, TRANSFORM,
+    Version, limits, refused,
 };
 
 impl Machine {
@@ -28,7 +25,7 @@ impl Machine {
             return refused("unknown_application", self.catalog.no_application(&name).message());
         };
         if let Some((id, running, upgrade)) = self.catalog.running_change(&name) {
-            return change::change_running(id, running, upgrade);
+            return preconditions::change_running(id, running, upgrade);
         }
         let brings = |migration: &Migration| migration.plan.application == name;
         if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {
@@ -113,19 +110,6 @@ impl Machine {
         for table in followed {
             self.close_feed(name, &table);
         }
-    }
-
-    /// Deletes up to `count` rows of a table, and returns how many were deleted.
-    pub(crate) fn delete_rows(&mut self, table: TableId, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
-        let mut keys: Vec<Bytes> = Vec::new();
-        world.txn.scan(table, b"", None, false, &mut |key, _| {
-            keys.push(Bytes::copy_from_slice(key));
-            keys.len() < count
-        })?;
-        for key in &keys {
-            replace_row(&mut self.position.digest, world.txn, table, key, None)?;
-        }
-        Ok(keys.len())
     }
 
     fn forget_application(&mut self, name: &str) {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::tables::{indexes, moves};
 use crate::{
-    Blocker, BlockerKind, Catalog, Change, ChangeId, Digest, Feature, NodeId, Readiness, Stage, Step, TimeMs, Upgrade,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Digest, Feature, Index, NodeId, Readiness, Stage,
+    Step, TimeMs, Upgrade, apps,
 };
 
 /// The blockers of a change, and the step that is due once nothing blocks it.
@@ -111,4 +112,30 @@ pub(crate) fn ready_digest(change: &Change, voters: &BTreeSet<NodeId>) -> Option
         }
     }
     agreed
+}
+
+/// Moves upgrades between `Preparing` and `Ready`, after a readiness report or a membership change.
+pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs) {
+    let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
+    let running: Vec<(ChangeId, BTreeSet<NodeId>)> =
+        running.map(|(id, ..)| (id, catalog.required_voters(id))).collect();
+    for (id, awaited) in running {
+        let Some(change) = catalog.changes.get_mut(&id) else {
+            continue;
+        };
+        let ready = apps::ready_digest(change, &awaited).is_some();
+        let others = awaited.len() < catalog.voters.len();
+        let (stage, what) = match (change.stage, ready) {
+            (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others }),
+            (Stage::Ready, false) => (Stage::Preparing, ChangeEventKind::VoterJoined),
+            (Stage::Preparing | Stage::Ready, _)
+            | (Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted, _) => continue,
+        };
+        change.stage = stage;
+        let name = change.upgrade().map(|upgrade| upgrade.application.clone());
+        catalog.record_event(id, (index, time), what);
+        if let Some(name) = name.filter(|_| stage == Stage::Ready) {
+            indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
+        }
+    }
 }

@@ -7,23 +7,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::apply::refusal::refused;
+use super::preconditions;
 use crate::manifest::TableSpec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, Change, Decision, Feature, Index, Manifest, Read, TableId, Upgrade, Version, change, limits, record,
+    Catalog, Change, Decision, Feature, Index, Manifest, PurgeTable, Read, Stop, TableId, Upgrade, Version, limits,
+    refused,
 };
 
 /// Table ids by name.
 pub(crate) type TableIds = BTreeMap<String, TableId>;
-
-/// An entry that deletes a batch of rows from a retained table.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PurgeTable {
-    pub application: String,
-    pub table: String,
-}
-record!(PurgeTable { application, table });
 
 impl Catalog {
     /// Returns the application's retained tables, which hold rows of earlier versions and are not declared by the
@@ -31,12 +24,6 @@ impl Catalog {
     pub fn retained_tables(&self, application: &str) -> impl Iterator<Item = (&str, TableId)> {
         let retained = self.retained_tables.get(application).into_iter().flatten();
         retained.map(|(name, id)| (name.as_str(), *id))
-    }
-
-    /// Returns the id of a retained table.
-    #[must_use]
-    pub fn retained_table(&self, application: &str, table: &str) -> Option<TableId> {
-        self.retained_tables.get(application)?.get(table).copied()
     }
 
     /// If `read` needs a retained table, returns a copy of the catalog in which the active version declares that table.
@@ -174,7 +161,7 @@ impl Machine {
             return Ok(refused("table_not_kept", not_retained(&self.catalog, purge)));
         };
         if let Some((id, running, upgrade)) = self.catalog.running_change(application) {
-            return Ok(change::change_running(id, running, upgrade));
+            return Ok(preconditions::change_running(id, running, upgrade));
         }
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();

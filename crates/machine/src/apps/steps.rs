@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use super::model::rehearsal;
 use super::plan::forget_contract;
-use super::{conversion, gc, rehearsal, report};
-use crate::apply::refusal::refused;
+use super::{conversion, gc, report};
 use crate::change::lifecycle;
 use crate::tables::indexes;
 use crate::tables::moves::partial;
 use crate::{
     AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
-    TimeMs, Trigger, Upgrade, Version,
+    TimeMs, Trigger, Upgrade, Version, refused,
 };
 
 /// Performs a step that the change's stage allows. Returns the history event, or the rejection.
@@ -77,7 +77,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         let within = safeguard_state.safeguards.confirm_within_ms;
         safeguard_state.deadline = within.map(|within| TimeMs(time.0.saturating_add(within)));
     }
-    rehearsal::end_rehearsal(catalog, id);
+    lifecycle::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
     indexes::settle(catalog, name, time, table_next);
     if ends_here {

@@ -7,61 +7,14 @@
 
 use std::sync::Arc;
 
+use super::model::state::PRECISION;
 use super::rows::Kind;
 use super::{ApplyContext, Config, Topic};
-use crate::{Feature, Offset, StateError, TimeMs, record};
+use crate::{Feature, Offset, StateError};
 
-/// The precision of the upper bounds. A bound exceeds the true append time by at most the record's age divided by this
-/// value, or by the length of a new window.
-const PRECISION: u64 = 16;
 /// The minimum length of a new window, in milliseconds. Each new window requires a write of the partition's row.
 const WINDOW_MS_MIN: u64 = 1000;
 const WINDOW_MS_MAX: u64 = 5000;
-
-/// Upper bounds on the append times of one partition's records. Records appended below level 3 have none.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct AppendTimes {
-    /// Invariant: `start` and `until` both increase from each window to the next.
-    windows: Vec<Window>,
-}
-record!(AppendTimes { windows });
-
-/// The records from `start` up to the next window. They were appended after the previous window's `until`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Window {
-    start: Offset,
-    /// None of the records was appended after this log time.
-    until: TimeMs,
-}
-record!(Window { start, until });
-
-impl AppendTimes {
-    /// Returns the first offset that may have been appended at or after `time`, or `None` if all records are older.
-    #[must_use]
-    pub fn first_since(&self, time: TimeMs) -> Option<Offset> {
-        let older = self.windows.partition_point(|window| window.until < time);
-        self.windows.get(older).map(|window| window.start)
-    }
-
-    /// Returns the bounds with a new window for the records from `base` on. Windows before `partition_start` are
-    /// dropped.
-    fn with_window(&self, base: Offset, now: TimeMs, length_ms: u64, partition_start: Offset) -> AppendTimes {
-        let trimmed = self.windows.partition_point(|window| window.start <= partition_start);
-        let mut windows: Vec<Window> = Vec::with_capacity(self.windows.len() + 1);
-        for window in &self.windows[trimmed.saturating_sub(1)..] {
-            let tolerance_ms = now.0.saturating_sub(window.until.0) / PRECISION;
-            match windows.as_mut_slice() {
-                [.., before, last] if window.until.0.saturating_sub(before.until.0) <= tolerance_ms => {
-                    last.until = window.until;
-                }
-                _ => windows.push(*window),
-            }
-        }
-        let until = TimeMs(now.0.saturating_add(length_ms));
-        windows.push(Window { start: base, until });
-        AppendTimes { windows }
-    }
-}
 
 impl ApplyContext<'_, '_> {
     /// Records that a batch is appended at `base`. Most batches fall into the current window and change nothing.
@@ -94,6 +47,8 @@ impl ApplyContext<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::TimeMs;
+    use crate::kafka::model::state::AppendTimes;
 
     #[test]
     fn bounds_are_safe_close_and_few() {

@@ -2,28 +2,11 @@
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use super::model::operation::Cleaning;
 use super::rows::{Kind, Page, number_in, scan};
 use super::{ApplyContext, State};
 use crate::log::codec::Codec;
 use crate::{Catalog, Decision, Index, Machine, Offset, StateError, StateRead, Stop, TimeMs, World, variants};
-
-/// One step of compaction or expiry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Cleaning {
-    /// Compacts a partition, and deletes the oldest records that exceed its retention limits.
-    Compact {
-        /// The partition's stream.
-        stream: String,
-        /// The exclusive upper bound of the offsets to compact.
-        before: Offset,
-    },
-    /// Removes the producers, groups, tombstones and deleted partitions that have expired.
-    Expire,
-}
-variants!(Cleaning {
-    1 Compact { stream, before },
-    2 Expire {},
-});
 
 /// An item that is scheduled for an expiry check.
 pub(super) enum Expiry {

@@ -4,34 +4,10 @@
 use std::sync::Arc;
 
 use super::cleaning::Expiry;
+use super::model::state::Extent;
 use super::rows::{Kind, Page, number_in, scan};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic};
-use crate::{Catalog, Digest, Feature, Index, Offset, StateError, StateRead, TimeMs, record, variants};
-
-/// The offset range, size and compaction progress of a compacted partition.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Extent {
-    /// The name and id of the partition's topic.
-    topic: (String, Index),
-    /// The first offset that may be read.
-    pub start: Offset,
-    /// The offset that the next record will have.
-    pub end: Offset,
-    /// The total size of all keys, values and headers in bytes.
-    pub bytes: u64,
-    /// The oldest record, and the time from which its retention counts.
-    oldest: Option<(Offset, TimeMs)>,
-    /// The first record that has not been compacted, and its append time.
-    dirty: Option<(Offset, TimeMs)>,
-}
-record!(Extent {
-    topic,
-    start,
-    end,
-    bytes,
-    oldest,
-    dirty
-});
+use crate::{Catalog, Digest, Feature, Offset, StateError, StateRead, TimeMs, variants};
 
 /// The stored form of a record. The variant number is the format version.
 enum Stored {

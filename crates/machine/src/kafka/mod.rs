@@ -5,13 +5,11 @@
 
 mod append_times;
 mod cleaning;
-mod code;
 mod commands;
 mod compacted;
 mod config;
-mod group;
 mod groups;
-mod operation;
+mod model;
 mod produce;
 mod producers;
 mod rows;
@@ -20,20 +18,21 @@ pub(crate) mod samples;
 mod source;
 mod topic;
 
-pub use crate::streams::is_partition;
-pub use append_times::AppendTimes;
-pub use cleaning::Cleaning;
-pub use code::{Code, KafkaError, OperationResult};
-pub use compacted::{Extent, records};
+pub use crate::streams::model::is_partition;
+pub use compacted::records;
 pub use config::{CONFIGS, Config};
-pub use group::{Group, Identity, Member, Phase};
 pub use groups::group_permission;
-pub use operation::{Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced};
-pub use rows::State;
-pub use source::{COMMANDS, Source, replies_of};
-pub use topic::{ChangeTopic, Topic, TopicStep};
+pub use model::code::{Code, KafkaError, OperationResult};
+pub use model::group::{Group, Identity, Member, Phase};
+pub use model::operation::{
+    Cleaning, Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced,
+};
+pub use model::state::{AppendTimes, Extent, State};
+pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
+pub use source::{COMMANDS, Source};
 
 use crate::log::codec::Codec;
+use crate::security::model::action;
 use crate::{Action, Caller, Decision, Index, Machine, StateError, Stop, World, limits};
 
 /// The reason why an operation did not complete.
@@ -85,7 +84,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
         if self.machine.catalog.allows(caller, permission) {
             Ok(())
         } else {
-            let frozen = crate::security::access::denied(name_of(caller), permission);
+            let frozen = action::denied(name_of(caller), permission);
             Err(otherwise.with_reason(crate::translate(&frozen)))
         }
     }

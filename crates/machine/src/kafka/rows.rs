@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AppendTimes, ApplyContext, Extent, Group};
-use crate::apply::replace_row;
+use super::ApplyContext;
+use super::model::state::State;
+use crate::command::run::replace_row;
 use crate::log::codec::Codec;
-use crate::state::machine::{KAFKA_TABLE, decode};
-use crate::{Row, Shape, StateError, StateRead, TimeMs, limits};
+use crate::state::system::{KAFKA_TABLE, decode};
+use crate::{Row, Shape, StateError, StateRead, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
@@ -38,18 +39,6 @@ impl Kind {
         parts.iter().for_each(|part| key.extend_from_slice(part));
         key
     }
-}
-
-/// The frequently read Kafka state as of one index. Clones share the data.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct State {
-    /// The consumer groups, by name.
-    pub groups: Arc<BTreeMap<String, Arc<Group>>>,
-    /// The compacted partitions that have been written to, by stream.
-    pub extents: Arc<BTreeMap<String, Extent>>,
-    /// The append times of the uncompacted partitions of plain topics, by stream.
-    pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
-    pub(super) expiry_next: Option<TimeMs>,
 }
 
 impl State {

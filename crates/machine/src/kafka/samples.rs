@@ -1,7 +1,11 @@
 //! Test data: an entry for every operation, ordered so that each one succeeds.
 
-use super::*;
-use crate::{Body, Offset, TimeMs};
+use super::model::group::{Identity, Member};
+use super::model::operation::{
+    Cleaning, Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced,
+};
+use super::model::topic::{ChangeTopic, TopicStep};
+use crate::{Body, Caller, Offset, TimeMs};
 
 pub(crate) fn entries() -> Vec<Body> {
     let change = |topic: &str, step| {

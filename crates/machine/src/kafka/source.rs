@@ -3,17 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::Topic;
+use super::model::topic::replies_of;
 use crate::{Action, Catalog, Right, feed_of};
 
 /// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
-pub(super) const REPLIES: &str = ".commands.out";
-
-/// Returns the stream that holds the replies to the commands that an application received as Kafka records.
-#[must_use]
-pub fn replies_of(application: &str) -> String {
-    format!("{application}{REPLIES}")
-}
 
 /// The object that a topic name refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

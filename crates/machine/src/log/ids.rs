@@ -181,3 +181,19 @@ impl super::codec::Codec for Digest {
         Ok(Digest(digest))
     }
 }
+
+/// Below level 3, the low bits of a session id hold the index of the entry that opened it.
+pub(crate) const INDEX_BITS: u32 = 40;
+/// At level 2, the bits above the index hold the cluster id modulo this number.
+pub(crate) const CLUSTER_PREFIXES: u64 = 1 << 12;
+/// Session ids are below this value up to level 2. From level 3 on they are at least this value and less than twice it,
+/// so the two ranges are disjoint and a JSON client that stores numbers as doubles holds every id exactly.
+pub(crate) const SESSION_RANGE: u64 = CLUSTER_PREFIXES << INDEX_BITS;
+
+impl SessionId {
+    /// Returns the index of the entry that opened the session, if the id was issued below level 3. Later ids are
+    /// opaque.
+    pub(crate) fn embedded_index(self) -> Option<Index> {
+        (self.0 < SESSION_RANGE).then_some(Index(self.0 % (1 << INDEX_BITS)))
+    }
+}

@@ -3,5 +3,5 @@
 pub mod codec;
 pub(crate) mod digest;
 pub(crate) mod entry;
-pub(crate) mod history;
 pub(crate) mod ids;
+pub(crate) mod row;

@@ -3,106 +3,8 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
-use super::{PlanDirection, PlanMembers};
-use crate::change::history::{NamedNode, join_names};
-use crate::{Catalog, NodeId, numbered, record, variants};
-
-/// The cluster's fault tolerance in each phase of a plan. Without a plan, it covers only the current voters.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FaultTolerance {
-    /// The phases, in chronological order.
-    pub steps: Vec<FaultTolerancePhase>,
-    /// Warnings about the voters of the last phase.
-    pub cautions: Vec<Caution>,
-}
-record!(FaultTolerance { steps, cautions });
-
-/// A phase during which the Raft configuration does not change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FaultTolerancePhase {
-    pub when: When,
-    /// The sets of voters. A quorum of each set must agree.
-    pub voters: Vec<BTreeSet<NodeId>>,
-    /// The number of additional members that can fail, or `None` if there is no quorum.
-    pub may_fail: Option<u64>,
-}
-record!(FaultTolerancePhase { when, voters, may_fail });
-
-/// A phase of a membership change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum When {
-    /// The current configuration.
-    Before,
-    /// Joint consensus, which requires quorums of both the old and the new voters.
-    During,
-    /// The final configuration.
-    After,
-}
-numbered!(When { Before = 1, During = 2, After = 3 });
-
-impl When {
-    /// Returns the stable name used in the public API.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            When::Before => "before",
-            When::During => "during",
-            When::After => "after",
-        }
-    }
-}
-
-/// A weakness of a set of voters.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Caution {
-    /// A network partition into these two halves would leave neither with a quorum.
-    Halves {
-        /// One side.
-        one: Vec<NamedNode>,
-        /// The other side.
-        other: Vec<NamedNode>,
-    },
-    /// Losing this zone would lose the quorum.
-    Zone {
-        /// The zone's name.
-        zone: String,
-    },
-}
-variants!(Caution {
-    1 Halves { one, other },
-    2 Zone { zone },
-});
-
-impl Caution {
-    /// Returns the stable name used in the public API.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Caution::Halves { .. } => "halves",
-            Caution::Zone { .. } => "zone",
-        }
-    }
-}
-
-impl fmt::Display for Caution {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Caution::Halves { one, other } => write!(
-                formatter,
-                "the number of voters is even: if a network partition separates {} from {}, neither side has a quorum; \
-                 a cluster with one voter fewer tolerates the same number of failures",
-                join_names(one),
-                join_names(other)
-            ),
-            Caution::Zone { zone } => write!(
-                formatter,
-                "if zone {zone} is lost, the remaining voters have no quorum: spread the voters over three zones"
-            ),
-        }
-    }
-}
+use crate::{Catalog, Caution, FaultTolerance, FaultTolerancePhase, NodeId, PlanDirection, PlanMembers, When};
 
 /// Returns how many more voters can fail while every group retains a quorum, or `None` if some group has no quorum now.
 #[must_use]
@@ -168,38 +70,6 @@ impl FaultTolerance {
             cautions: cautions(&catalog, after),
         }
     }
-
-    /// Returns the reason to reject the plan, if one of its phases would have no quorum or tolerate fewer failures than
-    /// the cluster does now.
-    #[must_use]
-    pub fn degrades(&self, plan: &PlanMembers) -> Option<String> {
-        let now = self.now().unwrap_or(0);
-        match self.least() {
-            None if plan.degrade && plan.options.direction == PlanDirection::BeforeData => None,
-            None => Some(
-                "the plan would leave no reachable quorum, so commands would block: start those members, or choose \
-                 others"
-                    .to_owned(),
-            ),
-            Some(least) if least < now && !plan.degrade => Some(format!(
-                "the plan reduces the number of tolerated failures from {now} to {least}: add a member first, or pass \
-                 --allow-degraded"
-            )),
-            Some(_) => None,
-        }
-    }
-
-    /// Returns the number of failures that the cluster currently tolerates.
-    #[must_use]
-    pub fn now(&self) -> Option<u64> {
-        self.steps.first()?.may_fail
-    }
-
-    /// Returns the lowest number of tolerated failures in any future phase.
-    #[must_use]
-    pub fn least(&self) -> Option<u64> {
-        self.steps.iter().skip(1).map(|step| step.may_fail).min().flatten()
-    }
 }
 
 fn cautions(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<Caution> {
@@ -250,7 +120,7 @@ fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, V
 mod tests {
     use super::*;
     use crate::log::codec::Codec;
-    use crate::{ClusterCatalog, MemberAttributes};
+    use crate::{ClusterCatalog, MemberAttributes, MembershipOptions};
 
     /// Returns every subset of the first `count` nodes.
     fn subsets(count: u64) -> impl Iterator<Item = BTreeSet<NodeId>> {
@@ -365,7 +235,7 @@ mod tests {
                 ..PlanMembers::default()
             };
             let plan = PlanMembers {
-                options: super::super::MembershipOptions {
+                options: MembershipOptions {
                     direction: way,
                     ..plan.options
                 },

@@ -6,70 +6,27 @@
 
 mod attributes;
 mod fault_tolerance;
+pub(crate) mod model;
 mod newcomers;
 mod recovery;
 mod registration;
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
 use crate::change::lifecycle;
-use crate::log::codec::{Codec, Error, Reader};
 use crate::{
     Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, NamedNode, NodeId, Report,
-    Stage, Step, Subject, TimeMs, limits, numbered, record,
+    Stage, Step, Subject, TimeMs, limits, refused,
 };
+use model::{MemberAttributes, MembershipOptions, PlanDirection, PlanMembers, Recovered, Roster};
 
 pub(crate) use attributes::update_member;
-pub use attributes::{MemberAttributes, MemberCatalog, MemberUpdate, UpdateMember};
-pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
-pub use newcomers::Newcomer;
+pub use fault_tolerance::may_fail;
 pub(crate) use recovery::recover;
-pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};
 
 /// The default node name. A node with this name does not implicitly replace a member with the same name.
 pub const UNNAMED: &str = "a";
-
-/// The plan of a membership change.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct PlanMembers {
-    /// The current voters, as the planner saw them. This prevents the accidental removal of a voter that has joined
-    /// since.
-    pub before: BTreeSet<NodeId>,
-    /// The complete set of future voters.
-    pub voters: BTreeSet<NodeId>,
-    /// Whether to proceed even if the cluster will tolerate fewer failures.
-    pub degrade: bool,
-    /// The operator's reason.
-    pub reason: String,
-    /// Further options of the change.
-    pub options: MembershipOptions,
-}
-
-impl Codec for PlanMembers {
-    fn encode(&self, out: &mut Vec<u8>) {
-        self.before.encode(out);
-        self.voters.encode(out);
-        self.degrade.encode(out);
-        self.reason.encode(out);
-        if self.options != MembershipOptions::default() {
-            self.options.encode(out);
-        }
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        Ok(PlanMembers {
-            before: Codec::decode(reader)?,
-            voters: Codec::decode(reader)?,
-            degrade: Codec::decode(reader)?,
-            reason: Codec::decode(reader)?,
-            options: match reader.left() {
-                0 => MembershipOptions::default(),
-                _ => Codec::decode(reader)?,
-            },
-        })
-    }
-}
 
 impl PlanMembers {
     /// Returns a plan that removes a voter or a learner.
@@ -90,48 +47,6 @@ impl PlanMembers {
         }
     }
 }
-
-/// The options of a membership change, in addition to its set of voters.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct MembershipOptions {
-    /// Voters that become learners. All other former voters are removed from the cluster.
-    pub demoted: BTreeSet<NodeId>,
-    /// Learners that are removed from the cluster.
-    pub dropped: BTreeSet<NodeId>,
-    /// The method of changing the voters.
-    pub direction: PlanDirection,
-    /// New voters whose nodes do not exist yet.
-    pub expected: Vec<Newcomer>,
-}
-record!(MembershipOptions {
-    demoted,
-    dropped,
-    direction,
-    expected
-});
-
-/// A method of changing the voters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum PlanDirection {
-    /// Joint consensus, once the new voters have caught up.
-    #[default]
-    Joint,
-    /// A single step without joint consensus. Exactly one voter may differ.
-    OneStep,
-    /// Joint consensus, immediately. The new voters receive the data while they already count towards the quorum.
-    BeforeData,
-}
-numbered!(PlanDirection { Joint = 1, OneStep = 2, BeforeData = 3 });
-
-/// The voters before and after a membership change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Roster {
-    /// The voters when the change was planned.
-    pub before: BTreeSet<NodeId>,
-    /// The future voters.
-    pub after: BTreeSet<NodeId>,
-}
-record!(Roster { before, after });
 
 /// Returns the reason why apply would reject the plan, if it would.
 #[must_use]

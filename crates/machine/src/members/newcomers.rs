@@ -3,18 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{MembershipOptions, PlanDirection, PlanMembers, UNNAMED};
-use crate::{Catalog, Node, NodeId, limits, record};
-
-/// A member whose node does not exist yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Newcomer {
-    /// The name under which the node will register.
-    pub name: String,
-    /// The address at which peers will reach the node.
-    pub peer_address: String,
-}
-record!(Newcomer { name, peer_address });
+use super::UNNAMED;
+use crate::{Catalog, MembershipOptions, Newcomer, Node, NodeId, PlanDirection, PlanMembers, limits};
 
 /// The placeholder nonce of a member whose node has not registered yet.
 const UNREGISTERED_NONCE: u64 = 0;

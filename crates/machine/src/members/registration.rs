@@ -1,9 +1,8 @@
 //! Node registration: nodes report their names and addresses, and receive their ids.
 
 use super::{newcomers, recovery};
-use crate::apply::refusal::refused;
-use crate::state::machine::TABLE_FIRST;
-use crate::{Body, Catalog, Decision, Genesis, Index, Level, Node, NodeId, RegisterNode, TimeMs, limits};
+use crate::state::system::TABLE_FIRST;
+use crate::{Body, Catalog, Decision, Genesis, Index, Level, Node, NodeId, RegisterNode, TimeMs, limits, refused};
 
 /// Initializes the cluster and registers its founding node.
 pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {

@@ -1,7 +1,7 @@
 //! Validation of migration plans.
 
-use super::{Migration, MigrationTable, PlanMigration};
-use crate::{ApplicationVersion, Catalog, ClusterId, limits};
+use crate::command::context::Tables;
+use crate::{ApplicationVersion, Catalog, ClusterId, Migration, MigrationTable, PlanMigration, limits};
 
 /// Validates a plan. The error is a human-readable reason.
 pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), String> {
@@ -80,7 +80,7 @@ fn check_table(
             version.manifest.version
         ));
     }
-    if let Some(tables) = crate::apply::Tables::of(catalog, application) {
+    if let Some(tables) = Tables::of(catalog, application) {
         tables.require_public(command).map_err(|_| {
             format!("rows cannot be imported with command {command}, because it is internal. Use a public command")
         })?;

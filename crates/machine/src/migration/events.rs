@@ -1,65 +1,9 @@
 //! Appends events from the source cluster to local streams. Each event retains its offset and timestamp, so consumers
 //! can continue from their positions.
 
-use bytes::Bytes;
-
 use super::settle;
-use crate::apply::refusal::refused;
 use crate::state::machine::{Machine, World};
-use crate::{ChangeId, Decision, Index, Offset, TimeMs, record};
-
-/// The progress of one stream in a migration. The copy resumes at the local stream's end offset.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct StreamProgress {
-    /// The source index up to which the stream is complete. `None` until the initial copy has finished.
-    pub reached: Option<Index>,
-    /// The number of events copied.
-    pub imported: u64,
-}
-record!(StreamProgress { reached, imported });
-
-/// An entry that imports the next batch of a stream's events.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportEvents {
-    /// The migration.
-    pub change: ChangeId,
-    /// The stream's position in the plan.
-    pub stream: u64,
-    /// The offset at which the local stream must end. This makes an outdated batch from a former leader a no-op.
-    ///
-    /// If `events` is empty, the local stream may also end earlier. It then restarts at this offset, because the source
-    /// has trimmed the events in between.
-    pub from: Offset,
-    /// The events, in offset order.
-    pub events: Vec<ImportedEvent>,
-    /// The source index up to which the stream is complete after this batch, if the initial copy has finished.
-    pub reached: Option<Index>,
-}
-record!(ImportEvents {
-    change,
-    stream,
-    from,
-    events,
-    reached
-});
-
-/// An event of the source cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportedEvent {
-    /// The log time of the event's entry in the source cluster.
-    pub time: TimeMs,
-    /// The key, if any.
-    pub key: Option<Bytes>,
-    pub value: Bytes,
-    /// The event version.
-    pub version: u16,
-}
-record!(ImportedEvent {
-    time,
-    key,
-    value,
-    version
-});
+use crate::{Decision, ImportEvents, Index, Offset, refused};
 
 impl Machine {
     /// Appends a batch of events, or rejects the entry.

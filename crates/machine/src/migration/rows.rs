@@ -3,75 +3,19 @@
 
 use bytes::Bytes;
 
-use super::{MigrationTable, TableProgress, settle};
-use crate::apply::refusal::refused;
-use crate::apply::{CommandContext, Tables, WriteOrigin, command_outcome};
+use super::model::import::ImportResult;
+use super::settle;
+use crate::command::context::{CommandContext, Tables};
+use crate::command::run::{WriteOrigin, command_outcome};
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::{
-    CallOutcome, ChangeId, Decision, Index, Misuse, Outcome, Reply, RequestView, RowViolation, Shape, TRANSFORM,
-    TimeMs, Trap, Unconverted, record,
+    CallOutcome, ChangeId, Decision, ImportRows, ImportedRow, Index, MigrationTable, Misuse, Outcome, Reply,
+    RequestView, RowViolation, Stop, TRANSFORM, TableProgress, Trap, Unconverted, refused,
 };
 
 /// The command name that a table's feed reports for imported rows.
 const MIGRATE: &str = "migrate";
-
-/// An entry that imports the next batch of one table's rows and writes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportRows {
-    /// The migration.
-    pub change: ChangeId,
-    /// The table's position in the plan.
-    pub table: u64,
-    /// The cursor that the table must have reached. This makes an outdated batch from a former leader a no-op.
-    pub after: String,
-    /// The rows, in the source's order.
-    pub rows: Vec<ImportedRow>,
-    /// The cursor after the whole batch, including any source positions that yielded no row.
-    pub next: String,
-    /// The source index up to which the table is complete after this batch, if the initial copy has finished.
-    pub reached: Option<Index>,
-}
-record!(ImportRows {
-    change,
-    table,
-    after,
-    rows,
-    next,
-    reached
-});
-
-/// A row of the source cluster, either from the initial copy or as written by a later command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportedRow {
-    /// The source's cursor after this row.
-    pub cursor: String,
-    pub key: Bytes,
-    /// The document's shape.
-    pub shape: Shape,
-    /// The document, or `None` if the row was deleted.
-    pub document: Option<Bytes>,
-    /// The row's expiry time, if it has one.
-    pub until: Option<TimeMs>,
-}
-record!(ImportedRow {
-    cursor,
-    key,
-    shape,
-    document,
-    until
-});
-
-/// The result of importing one row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ImportResult {
-    Written,
-    Deleted,
-    /// The program produced no document for the row, or an operator skipped it.
-    LeftOut,
-    /// The local row was already identical.
-    Same,
-}
 
 /// Returns the message for an outcome that did not import its row.
 fn failure_message(outcome: &Outcome) -> String {

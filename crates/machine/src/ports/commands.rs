@@ -1,100 +1,13 @@
 //! Submitting commands and control entries to the log, and their results.
 
 use super::Pending;
-use crate::apply::refusal;
-use crate::log::codec::{Codec, Error, Reader};
-use crate::{Body, ChangeId, Index, NodeId, Reply, Request, SessionId, record};
+use crate::{Body, Decision, NodeId, Reply, Request, record};
 
 /// The maximum number of requests in an atomic batch.
 pub const ATOMIC_BATCH_COMMANDS_MAX: usize = 1024;
 /// The maximum size of an atomic batch, measured with [`Request::encoded_bytes_max`]. A batch of one request may be
 /// larger.
 pub const ATOMIC_BATCH_BYTES_MAX: usize = 256 << 10;
-
-/// The result of a control entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
-    /// The entry was applied.
-    Done {
-        /// The entry's index.
-        index: Index,
-    },
-    /// A session was opened.
-    SessionOpened {
-        session: SessionId,
-        /// The index of the entry that opened the session.
-        index: Index,
-    },
-    /// A change was planned.
-    Planned(ChangeId),
-    /// A node was registered.
-    Registered(NodeId),
-    /// The result of each Kafka request, in order.
-    Completed(Vec<crate::kafka::OperationResult>),
-    /// The entry was refused and had no effect. The reason is the same on every node.
-    Refused {
-        /// A stable error code.
-        code: &'static str,
-        /// A human-readable message that says what failed, why, and what to do.
-        reason: String,
-    },
-}
-
-impl Codec for Decision {
-    fn encode(&self, out: &mut Vec<u8>) {
-        let (kind, number) = match self {
-            Decision::Done { index } => (1, index.0),
-            // Released nodes know only this form, and derive the index from the id.
-            Decision::SessionOpened { session, index } if session.embedded_index() == Some(*index) => (2, session.0),
-            Decision::SessionOpened { session, index } => {
-                out.push(7);
-                session.encode(out);
-                return index.encode(out);
-            }
-            Decision::Planned(change) => (3, change.0),
-            Decision::Registered(node) => (4, node.0),
-            Decision::Completed(replies) => {
-                out.push(6);
-                return replies.encode(out);
-            }
-            Decision::Refused { code, reason } => {
-                out.push(5);
-                (*code).to_owned().encode(out);
-                return reason.encode(out);
-            }
-        };
-        out.push(kind);
-        number.encode(out);
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        let kind = reader.byte()?;
-        if kind == 6 {
-            return Codec::decode(reader).map(Decision::Completed);
-        }
-        if kind == 5 {
-            let code = refusal::known(&String::decode(reader)?);
-            let reason = Codec::decode(reader)?;
-            return Ok(Decision::Refused { code, reason });
-        }
-        let number = u64::decode(reader)?;
-        match kind {
-            1 => Ok(Decision::Done { index: Index(number) }),
-            2 => {
-                let session = SessionId(number);
-                let index = session.embedded_index();
-                let index = index.ok_or_else(|| reader.invalid("a session id is out of range"))?;
-                Ok(Decision::SessionOpened { session, index })
-            }
-            3 => Ok(Decision::Planned(ChangeId(number))),
-            4 => Ok(Decision::Registered(NodeId(number))),
-            7 => Ok(Decision::SessionOpened {
-                session: SessionId(number),
-                index: Codec::decode(reader)?,
-            }),
-            kind => Err(reader.unknown("decision", u64::from(kind))),
-        }
-    }
-}
 
 /// The times at which a command reached each stage on the leader, in microseconds since the leader received it. `None`
 /// means that the time is unknown.

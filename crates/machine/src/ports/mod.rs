@@ -9,22 +9,20 @@ mod reads;
 mod rehearser;
 mod snapshots;
 mod state;
+pub(crate) mod stop;
 mod streams;
 mod topics;
 
 pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misuse, Pair, Trap};
 pub use cluster::{Cluster, Pending};
 pub use commands::{
-    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, Decision, Forwarding, StageTimes, SubmitError,
-    TimedReply,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, Forwarding, StageTimes, SubmitError, TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
 pub use overview::{MemberStatus, NotReady, Overview, Problem, ProblemKind, Role, Status, TimerBacklog};
 pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
-pub use state::{Row, StateError, StateRead, StateTxn};
-pub use streams::{
-    BatchPage, ChangePage, ChangesFrom, ChangesRequest, Event, EventPage, EventView, StreamStatus, Streams, TableChange,
-};
+pub use state::{Event, EventView, StateError, StateRead, StateTxn};
+pub use streams::{BatchPage, ChangePage, ChangesFrom, ChangesRequest, EventPage, StreamStatus, Streams, TableChange};
 pub use topics::{Fetched, Topics};

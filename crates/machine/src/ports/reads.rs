@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Pending;
-use crate::{ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
+use crate::{Catalog, ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
 
 /// A read request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -234,4 +234,16 @@ pub trait Reads: Send + Sync {
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied
     /// index.
     fn fresh(&self) -> Pending<'_, Result<Index, ReadError>>;
+}
+
+impl Catalog {
+    /// Returns the error for a read from an application that has no active version.
+    #[must_use]
+    pub fn inactive_read_error(&self, name: &str) -> ReadError {
+        let application = name.to_owned();
+        match self.removed.get(name).cloned() {
+            Some(removed) => ReadError::ApplicationRemoved { application, removed },
+            None => ReadError::UnknownApplication(application),
+        }
+    }
 }

@@ -1,14 +1,6 @@
 use bytes::Bytes;
 
-use crate::{RowHash, Shape, TableId};
-
-/// One stored document, in the shape in which it was last written.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row {
-    /// The document's shape.
-    pub shape: Shape,
-    pub document: Bytes,
-}
+use crate::{Offset, Row, RowHash, TableId, TimeMs};
 
 /// A storage error, after which no more entries can be applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -73,4 +65,62 @@ pub trait StateTxn: StateRead {
     /// Appends a producer's record batch to a partition, with its first record at offset `base`. The default
     /// implementation does nothing, and is for types that store no streams.
     fn emit_batch(&mut self, _stream: &str, _base: crate::Offset, _batch: Bytes) {}
+}
+
+/// A record of a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Event {
+    /// The event's position in its stream. Offsets have no gaps.
+    pub offset: Offset,
+    /// The log time of the entry that emitted the event.
+    pub time: TimeMs,
+    /// The key, if the application provided one.
+    pub key: Option<Bytes>,
+    pub value: Bytes,
+    /// The version of the value's format.
+    pub version: u16,
+}
+
+/// An event that borrows its key and value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EventView<'a> {
+    /// See [`Event::offset`].
+    pub offset: Offset,
+    /// See [`Event::time`].
+    pub time: TimeMs,
+    /// See [`Event::key`].
+    pub key: Option<&'a [u8]>,
+    /// See [`Event::value`].
+    pub value: &'a [u8],
+    /// See [`Event::version`].
+    pub version: u16,
+}
+
+impl Event {
+    /// Returns a borrowed view of the event.
+    #[must_use]
+    #[inline]
+    pub fn view(&self) -> EventView<'_> {
+        EventView {
+            offset: self.offset,
+            time: self.time,
+            key: self.key.as_deref(),
+            value: &self.value,
+            version: self.version,
+        }
+    }
+}
+
+impl EventView<'_> {
+    /// Copies the view into an owned event.
+    #[must_use]
+    pub fn to_event(&self) -> Event {
+        Event {
+            offset: self.offset,
+            time: self.time,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: Bytes::copy_from_slice(self.value),
+            version: self.version,
+        }
+    }
 }

@@ -7,65 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
-use crate::{Consumers, Index, Offset, Shape, TimeMs};
-
-/// A record of a stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
-    /// The event's position in its stream. Offsets have no gaps.
-    pub offset: Offset,
-    /// The log time of the entry that emitted the event.
-    pub time: TimeMs,
-    /// The key, if the application provided one.
-    pub key: Option<Bytes>,
-    pub value: Bytes,
-    /// The version of the value's format.
-    pub version: u16,
-}
-
-/// An event that borrows its key and value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EventView<'a> {
-    /// See [`Event::offset`].
-    pub offset: Offset,
-    /// See [`Event::time`].
-    pub time: TimeMs,
-    /// See [`Event::key`].
-    pub key: Option<&'a [u8]>,
-    /// See [`Event::value`].
-    pub value: &'a [u8],
-    /// See [`Event::version`].
-    pub version: u16,
-}
-
-impl Event {
-    /// Returns a borrowed view of the event.
-    #[must_use]
-    #[inline]
-    pub fn view(&self) -> EventView<'_> {
-        EventView {
-            offset: self.offset,
-            time: self.time,
-            key: self.key.as_deref(),
-            value: &self.value,
-            version: self.version,
-        }
-    }
-}
-
-impl EventView<'_> {
-    /// Copies the view into an owned event.
-    #[must_use]
-    pub fn to_event(&self) -> Event {
-        Event {
-            offset: self.offset,
-            time: self.time,
-            key: self.key.map(Bytes::copy_from_slice),
-            value: Bytes::copy_from_slice(self.value),
-            version: self.version,
-        }
-    }
-}
+use crate::{Consumers, Event, Index, Offset, Shape, TimeMs};
 
 /// A page of events.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::machine::{NODE_TABLE, POSITION_KEY, Position, SYSTEM_TABLE, system_row};
-use crate::{Index, Offset, Row, RowHash, StateDigest, StateError, StateRead, TableId, record};
+use super::machine::Position;
+use super::system::{POSITION_KEY, system_row};
+use crate::{
+    Index, NODE_TABLE, Offset, Row, RowHash, SYSTEM_TABLE, StateDigest, StateError, StateRead, TableId, record,
+};
 
 /// The position of the state on disk, and the digest that its rows must match.
 #[derive(Debug, Clone, PartialEq, Eq)]

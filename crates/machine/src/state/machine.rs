@@ -1,51 +1,20 @@
 //! The state machine: all state that the log determines, as of one index.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use crate::apply::Effects;
-use crate::apply::sessions::Sessions;
-use crate::apps::usage::UsageStore;
-use crate::log::codec::Codec;
-use crate::streams::consumers::{ConsumerStore, Consumers};
-use crate::tables::timers::next_due;
+use super::effects::Effects;
+use super::sessions::Sessions;
+use super::system::MODULE_TABLE;
+use crate::apps::model::usage::UsageStore;
+use crate::streams::model::ConsumerStore;
 use crate::{
-    Applications, Catalog, Comparison, Decision, Index, Level, NodeId, Offset, Outcome, Rehearser, Reply, Request, Row,
-    Shape, StateDigest, StateError, StateRead, StateTxn, TableId, TimeMs, record,
+    Applications, Catalog, Comparison, Consumers, Decision, Index, Level, Offset, Outcome, Rehearser, Reply, Request,
+    StateDigest, StateError, StateRead, StateTxn, TableId, TimeMs, record,
 };
 
 /// The highest level that this binary supports.
 pub const LEVEL_MAX: Level = Level(3);
-/// The table of the state machine's own rows.
-pub const SYSTEM_TABLE: TableId = TableId(0);
-/// The table of module chunks.
-pub(crate) const MODULE_TABLE: TableId = TableId(1);
-/// The staging table for the client state that is transferred in a takeover. It is used until this cluster starts to
-/// serve.
-pub(crate) const CLIENT_STATE_TABLE: TableId = TableId(4);
-/// The table of Kafka producers, groups and compacted partitions.
-pub(crate) const KAFKA_TABLE: TableId = TableId(5);
-/// The table of the archived versions of all applications.
-pub(crate) const ARCHIVE_TABLE: TableId = TableId(15);
-/// The table that is reserved for node-local rows. The state machine never reads it.
-pub const NODE_TABLE: TableId = TableId(2);
-/// The lowest id of an application table.
-pub(crate) const TABLE_FIRST: TableId = TableId(16);
-/// The key prefix of sessions in the system table. The big-endian session id follows.
-pub(crate) const SESSION_PREFIX: &[u8] = b"session/";
-/// The key prefix of consumers in the system table. The stream, a slash and the consumer's name follow.
-pub(crate) const CONSUMER_PREFIX: &[u8] = b"consumer/";
-/// The key prefix of command counts in the system table. The application, command and version follow, separated by
-/// slashes.
-pub(crate) const USAGE_PREFIX: &[u8] = b"usage/";
-/// The key of the row that stores the start offsets of trimmed streams.
-const STARTS_KEY: &[u8] = b"starts";
-const COMPARISON_KEY: &[u8] = b"comparison";
-pub(crate) const CATALOG_KEY: &[u8] = b"catalog";
-pub(crate) const POSITION_KEY: &[u8] = b"position";
 
 /// The resources that applying an entry may use.
 pub struct World<'a> {
@@ -73,60 +42,6 @@ pub enum Output {
     Void,
 }
 
-/// The reason why an entry was not applied. No part of the entry has taken effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Stop {
-    /// The entry cannot be applied yet, or not by this binary. The node must stay at this entry, keep replicating and
-    /// retry.
-    Park(String),
-    /// The node is broken and must stop. Its in-memory state is invalid.
-    Halt(String),
-    /// The server failed at this particular entry, and the application is not at fault. This is handled like
-    /// [`Stop::Halt`], but the failure is likely to recur.
-    Fault(String),
-    /// The state has diverged from the log. It is invalid, and must be replaced with another node's state.
-    Diverged {
-        /// The entry that this node applied although the log skips it.
-        entry: Index,
-        /// The entry that orders the skip.
-        by: Index,
-        /// A human-readable reason.
-        reason: String,
-    },
-}
-
-impl Stop {
-    /// Runs `work`, and converts a panic into [`Stop::Fault`]. After a panic, any state that `work` modified is
-    /// invalid.
-    ///
-    /// # Errors
-    /// Returns the error of `work`, or [`Stop::Fault`] if it panics.
-    pub fn catch_panic<T>(work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
-        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(Stop::Fault(panic_message(&*panic))))
-    }
-
-    /// Returns the human-readable reason.
-    #[must_use]
-    pub fn reason(&self) -> &str {
-        match self {
-            Stop::Park(reason) | Stop::Halt(reason) | Stop::Fault(reason) | Stop::Diverged { reason, .. } => reason,
-        }
-    }
-}
-
-/// Returns the message of a panic.
-fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("a panic: {}", text.unwrap_or("no message"))
-}
-
-impl From<StateError> for Stop {
-    fn from(error: StateError) -> Self {
-        Stop::Halt(error.to_string())
-    }
-}
-
 /// The progress of the state machine: the applied index, the log time, the digest and the end of each stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Position {
@@ -151,14 +66,14 @@ pub struct Machine {
     pub(crate) consumers: ConsumerStore,
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
-    starts: Arc<BTreeMap<String, Offset>>,
-    starts_dirty: bool,
-    comparison: Arc<Comparison>,
-    comparison_dirty: bool,
+    pub(crate) starts: Arc<BTreeMap<String, Offset>>,
+    pub(crate) starts_dirty: bool,
+    pub(crate) comparison: Arc<Comparison>,
+    pub(crate) comparison_dirty: bool,
     /// The last mark that this node applied, and its own digest just before that mark. This is node-local state, so it
     /// is not saved.
     pub(crate) marked: Option<(Index, StateDigest)>,
-    catalog_dirty: bool,
+    pub(crate) catalog_dirty: bool,
     /// Caches [`Catalog::deadline`], which is checked for every entry.
     pub(crate) deadline: Option<TimeMs>,
     /// Caches [`Catalog::is_rehearsing`], which is checked for every entry.
@@ -181,65 +96,6 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Loads the saved state machine, or returns a new one if none was saved.
-    ///
-    /// # Errors
-    /// Fails on an I/O error, or if the rows cannot be decoded.
-    pub fn load(rows: &dyn StateRead) -> Result<Machine, StateError> {
-        let mut machine = Machine {
-            sessions: Sessions::load(rows)?,
-            consumers: ConsumerStore::load(rows)?,
-            usage: UsageStore::load(rows)?,
-            kafka: crate::kafka::State::load(rows)?,
-            timer_next: next_due(rows)?,
-            ..Machine::default()
-        };
-        if let Some(position) = system_row(rows, POSITION_KEY)? {
-            machine.position = position;
-        }
-        if let Some(catalog) = system_row(rows, CATALOG_KEY)? {
-            machine.catalog = Arc::new(catalog);
-            machine.deadline = machine.catalog.deadline();
-            machine.rehearsing = machine.catalog.is_rehearsing();
-            machine.has_incoming_migration = machine.catalog.importing_applications().next().is_some();
-        }
-        if let Some(comparison) = system_row(rows, COMPARISON_KEY)? {
-            machine.comparison = Arc::new(comparison);
-        }
-        if let Some(starts) = system_row(rows, STARTS_KEY)? {
-            machine.starts = Arc::new(starts);
-        }
-        Ok(machine)
-    }
-
-    /// Writes the machine's own rows, so that they become durable with the tables at the next checkpoint.
-    pub fn save(&mut self, txn: &mut dyn StateTxn) {
-        if std::mem::take(&mut self.catalog_dirty) {
-            put_system(txn, CATALOG_KEY, self.catalog.to_bytes());
-        }
-        for (id, session) in self.sessions.take_dirty() {
-            let key = [SESSION_PREFIX, &id.0.to_be_bytes()].concat();
-            match session {
-                Some(bytes) => put_system(txn, &key, bytes),
-                None => txn.delete(SYSTEM_TABLE, &key),
-            }
-        }
-        if std::mem::take(&mut self.comparison_dirty) {
-            put_system(txn, COMPARISON_KEY, self.comparison.to_bytes());
-        }
-        if std::mem::take(&mut self.starts_dirty) {
-            put_system(txn, STARTS_KEY, self.starts.to_bytes());
-        }
-        let consumers = self.consumers.take_dirty().into_iter();
-        for (key, row) in consumers.chain(self.usage.take_dirty()) {
-            match row {
-                Some(bytes) => put_system(txn, &key, bytes),
-                None => txn.delete(SYSTEM_TABLE, &key),
-            }
-        }
-        put_system(txn, POSITION_KEY, self.position.to_bytes());
-    }
-
     /// Returns the last applied index.
     #[must_use]
     pub fn applied(&self) -> Index {
@@ -316,17 +172,6 @@ impl Machine {
         self.position.applied = index;
     }
 
-    /// Applies the Raft membership entry at `index`.
-    pub fn apply_members(&mut self, index: Index, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
-        let catalog = self.catalog_mut();
-        catalog.voters = voters;
-        catalog.learners = learners;
-        let time = self.position.time;
-        crate::change::settle_readiness(self.catalog_mut(), index, time);
-        crate::members::settle(self.catalog_mut(), (index, time));
-        self.position.applied = index;
-    }
-
     /// Creates a state machine from a catalog, an index and a log time, without any other state. It is used to replay a
     /// recording.
     #[must_use]
@@ -340,29 +185,6 @@ impl Machine {
         machine.position.applied = applied;
         machine.position.time = time;
         machine
-    }
-
-    /// Activates a version from the next entry on, without adding an entry to the log. Log indexes are unchanged, and
-    /// so are the session ids and random numbers that derive from them.
-    ///
-    /// This is only for replay, which explores what would have happened, and the caller must provide the code. If the
-    /// version can be run although a plan for it would be refused, returns those refusals.
-    ///
-    /// # Errors
-    /// Returns the refusal if the version's results would be meaningless.
-    pub fn force_version(
-        &mut self,
-        manifest: crate::Manifest,
-        contract: crate::Contract,
-        code: crate::Code,
-    ) -> Result<Vec<Decision>, Decision> {
-        let index = self.position.applied;
-        // Modify a copy, so that a refusal leaves the catalog unchanged.
-        let mut catalog = Catalog::clone(&self.catalog);
-        let refusals = crate::change::force(&mut catalog, index, manifest, contract, code)?;
-        *self.catalog_mut() = catalog;
-        self.deadline = self.catalog.deadline();
-        Ok(refusals)
     }
 
     pub(crate) fn catalog_mut(&mut self) -> &mut Catalog {
@@ -384,51 +206,9 @@ impl Machine {
         })?;
         Ok(bytes)
     }
-}
 
-fn put_system(txn: &mut dyn StateTxn, key: &[u8], bytes: Vec<u8>) {
-    txn.put(
-        SYSTEM_TABLE,
-        key,
-        Row {
-            shape: Shape(0),
-            document: Bytes::from(bytes),
-        },
-    );
-}
-
-pub(crate) fn system_row<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
-    match rows.get(SYSTEM_TABLE, key)? {
-        Some(row) => decode(key, &row.document).map(Some),
-        None => Ok(None),
+    pub(crate) fn advance_time(&mut self, stamp: crate::TimeMs) {
+        // Log time never decreases, even if a leader's clock does.
+        self.position.time = self.position.time.max(stamp);
     }
-}
-
-/// Returns the system rows under `prefix`, each with the number that follows the prefix in its key.
-pub(crate) fn system_rows<T: Codec>(rows: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(u64, T)>, StateError> {
-    let mut found = Vec::new();
-    let mut failed = None;
-    rows.scan(SYSTEM_TABLE, prefix, None, false, &mut |key, row| {
-        let Some(number) = key.strip_prefix(prefix).and_then(|rest| rest.try_into().ok()) else {
-            return false;
-        };
-        match decode(key, &row.document) {
-            Ok(value) => found.push((u64::from_be_bytes(number), value)),
-            Err(error) => failed = Some(error),
-        }
-        failed.is_none()
-    })?;
-    match failed {
-        Some(error) => Err(error),
-        None => Ok(found),
-    }
-}
-
-pub(crate) fn decode<T: Codec>(key: &[u8], bytes: &[u8]) -> Result<T, StateError> {
-    T::from_bytes(bytes).map_err(|error| {
-        StateError::Damaged(format!(
-            "system row {:?} cannot be decoded: {error}",
-            String::from_utf8_lossy(key)
-        ))
-    })
 }

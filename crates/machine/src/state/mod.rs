@@ -3,7 +3,9 @@
 pub(crate) mod catalog;
 pub(crate) mod checkpoint_meta;
 pub(crate) mod comparison;
+pub(crate) mod effects;
 pub(crate) mod machine;
-pub(crate) mod read;
 pub(crate) mod restore;
+pub(crate) mod sessions;
 pub(crate) mod settings;
+pub(crate) mod system;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::machine::{CATALOG_KEY, SYSTEM_TABLE};
+use super::system::CATALOG_KEY;
 use crate::log::codec::Codec;
 use crate::{
-    Catalog, ClusterId, Feature, Level, MemberCatalog, Node, NodeId, RegisterNode, Row, Stage, StateError, Subject,
-    TableId,
+    Catalog, ClusterId, Feature, Level, MemberCatalog, Node, NodeId, RegisterNode, Row, SYSTEM_TABLE, Stage,
+    StateError, Subject, TableId,
 };
 
 /// Returns the cluster's level, if this is the row that stores the catalog.

@@ -2,8 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::apply::refusal::refused;
-use crate::{Catalog, Decision, Index, numbered, record};
+use crate::{numbered, record};
 
 /// Defines [`Setting`] from one row per setting: `Variant = stored number, name, valid range;`.
 ///
@@ -85,21 +84,3 @@ pub struct ChangeSetting {
     pub value: Option<u64>,
 }
 record!(ChangeSetting { setting, value });
-
-/// Changes a setting. Refuses a value that is out of range.
-pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSetting) -> Decision {
-    let ChangeSetting { setting, value } = request;
-    let range = setting.range();
-    match value {
-        Some(value) if !range.contains(value) => {
-            let (name, min, max) = (setting.name(), range.start(), range.end());
-            return refused(
-                "setting_out_of_range",
-                format!("invalid value {value} for {name}: it must be between {min} and {max}"),
-            );
-        }
-        Some(value) => drop(catalog.cluster.settings.insert(*setting, *value)),
-        None => drop(catalog.cluster.settings.remove(setting)),
-    }
-    Decision::Done { index }
-}

@@ -1,9 +1,10 @@
 //! Control entries for streams: trimming, and the positions of named consumers.
 
-use super::consumers::{Commit, Refusal, unknown_consumer};
-use crate::apply::refusal::refused;
-use crate::state::machine::{Machine, Stop, World};
-use crate::{Catalog, CommitConsumer, Decision, Index, Offset, PinConsumer, RemoveConsumer, Stage, TrimStreams};
+use super::model::{Commit, Refusal, unknown_consumer};
+use crate::state::machine::{Machine, World};
+use crate::{
+    Catalog, CommitConsumer, Decision, Index, Offset, PinConsumer, RemoveConsumer, Stage, Stop, TrimStreams, refused,
+};
 
 impl Machine {
     pub(crate) fn commit_consumer(&mut self, index: Index, commit: &CommitConsumer) -> Decision {

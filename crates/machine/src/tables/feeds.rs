@@ -4,28 +4,16 @@
 //! replayed like any other stream. The first client that follows a table enables its feed with an entry, and the feed
 //! records the changes after that entry.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
-use crate::apply::refusal::refused;
-use crate::apply::{Effects, Tables, WriteOrigin};
+use crate::command::context::Tables;
+use crate::command::run::WriteOrigin;
 use crate::log::codec::Codec;
+use crate::state::effects::Effects;
 use crate::state::machine::Machine;
-use crate::{Catalog, Decision, Index, Offset, Shape, StateError, StateRead, TableId, record};
-
-/// The enabled feeds of an application, by table.
-pub type Feeds = BTreeMap<TableId, Feed>;
-
-/// An enabled feed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Feed {
-    /// The table's name.
-    pub table: String,
-    /// The index of the entry that enabled the feed. The feed contains the changes of all later entries.
-    pub since: Index,
-}
-record!(Feed { table, since });
+use crate::{
+    Catalog, Decision, Feed, Index, Offset, Shape, StateError, StateRead, SwitchFeed, TableId, feed_of, record, refused,
+};
 
 /// The value of a feed event. The event's key is the row's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,22 +36,6 @@ record!(RowChange {
     shape,
     document
 });
-
-/// Enables or disables a table's feed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SwitchFeed {
-    pub application: String,
-    pub table: String,
-    /// Whether to enable the feed.
-    pub on: bool,
-}
-record!(SwitchFeed { application, table, on });
-
-/// Returns the name of the stream that holds a table's feed. A manifest cannot declare a stream with such a name.
-#[must_use]
-pub fn feed_of(application: &str, table: &str) -> String {
-    format!("{application}.{table}.changes")
-}
 
 impl Catalog {
     /// Returns a table's feed, if it is enabled.

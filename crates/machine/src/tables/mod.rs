@@ -3,6 +3,6 @@
 pub(crate) mod batch;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
-pub(crate) mod json;
+pub(crate) mod model;
 pub(crate) mod moves;
 pub(crate) mod timers;

@@ -125,20 +125,21 @@ mod tests {
     use super::*;
 
     /// The files that format frozen messages.
-    const SOURCES: [&str; 13] = [
-        include_str!("../apply/context/import.rs"),
-        include_str!("../apply/context/moves/mod.rs"),
-        include_str!("../apply/failure/words.rs"),
-        include_str!("../apps/breaks.rs"),
-        include_str!("../apps/rehearsal/mod.rs"),
+    const SOURCES: [&str; 14] = [
+        include_str!("../command/context/import.rs"),
+        include_str!("../command/context/moves/mod.rs"),
+        include_str!("../outcome/failure/words.rs"),
+        include_str!("../apps/model/breaks.rs"),
+        include_str!("../apps/model/rehearsal.rs"),
         include_str!("../apps/rehearsal/windows.rs"),
+        include_str!("../apps/model/verification.rs"),
         include_str!("../apps/verification/mod.rs"),
-        include_str!("../change/history.rs"),
+        include_str!("../change/model/history.rs"),
         include_str!("../migration/takeover/mod.rs"),
-        include_str!("../security/access/action.rs"),
-        include_str!("../security/tls.rs"),
-        include_str!("../tables/indexes/mod.rs"),
-        include_str!("../tables/moves/fields.rs"),
+        include_str!("../security/model/action.rs"),
+        include_str!("../security/model/tls.rs"),
+        include_str!("../tables/model/indexes/mod.rs"),
+        include_str!("../tables/model/moves/fields.rs"),
     ];
 
     /// Fails if a frozen message is reworded, or a template is misspelled. The snapshots of failures and change events

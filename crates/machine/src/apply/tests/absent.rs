@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::change::{next_without, report};
+use crate::apps::next_without;
+use crate::change::report;
 
 const DOWN: [NodeId; 1] = [NodeId(3)];
 

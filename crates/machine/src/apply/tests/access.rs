@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::state::system::CATALOG_KEY;
 
 fn by(caller: Option<Caller>) -> Requester {
     let from = "192.0.2.1:5".to_owned();
@@ -308,7 +309,7 @@ fn cluster_copy_drops_tokens_by_default() {
             shape: Shape(1),
             document: run.machine.catalog().to_bytes().into(),
         };
-        let (table, key) = (crate::state::machine::SYSTEM_TABLE, crate::state::machine::CATALOG_KEY);
+        let (table, key) = (crate::SYSTEM_TABLE, CATALOG_KEY);
         let (row, _) = crate::restore_row(table, key, row, ClusterId(5), keeps, &founder).unwrap();
         let access = Catalog::from_bytes(&row.document).unwrap().cluster.access;
         let administer = Action::to(Right::Administer);

@@ -3,7 +3,7 @@
 use super::level::enable;
 use super::*;
 use crate::limits::RECENT_VERSIONS_RETAINED;
-use crate::state::machine::ARCHIVE_TABLE;
+use crate::state::system::ARCHIVE_TABLE;
 
 const NEWEST: u32 = 30;
 

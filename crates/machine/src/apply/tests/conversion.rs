@@ -1,6 +1,7 @@
 //! Tests of the background conversion of rows to the current shape.
 
 use super::*;
+use crate::state::system::ARCHIVE_TABLE;
 
 impl Run {
     /// Creates `rows` rows in shape 1, and finalizes version 2, which uses shape 2.
@@ -46,12 +47,7 @@ impl Run {
     /// Recomputes the row digest from scratch, for comparison with the incremental digest.
     pub(super) fn summed(&self) -> u128 {
         let mut digest = StateDigest::default();
-        for ((table, key), row) in self
-            .rows
-            .rows
-            .iter()
-            .filter(|((table, _), _)| *table >= crate::state::machine::ARCHIVE_TABLE)
-        {
+        for ((table, key), row) in self.rows.rows.iter().filter(|((table, _), _)| *table >= ARCHIVE_TABLE) {
             digest.add(RowHash::of(*table, key, row));
         }
         digest.rows

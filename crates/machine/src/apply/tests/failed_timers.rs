@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::limits::{TIMER_RETRY_BATCH_MAX, TIMER_RETRY_MS_MAX, TIMER_RETRY_MS_MIN};
-use crate::tables::timers::TIMER_TABLE;
+use crate::tables::model::timers::TIMER_TABLE;
 
 const TRAP: &[u8] = br#"{"at_ms":1,"command":"trap","payload":"invoice 7"}"#;
 

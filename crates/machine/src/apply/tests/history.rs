@@ -1,7 +1,8 @@
 //! Identifiers that clients hold are not issued again after a recovery, a restore or a takeover.
 
 use super::*;
-use crate::state::machine::{CATALOG_KEY, SYSTEM_TABLE};
+use crate::SYSTEM_TABLE;
+use crate::state::system::CATALOG_KEY;
 
 /// The first level with [`Feature::UniqueIds`].
 const UNIQUE: Level = Level(3);

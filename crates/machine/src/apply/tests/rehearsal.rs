@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::apply::failure::ConversionFailure;
+use crate::outcome::failure::ConversionFailure;
 
 /// A rehearser that runs trials as a node would, and records the results.
 #[derive(Default)]
@@ -367,7 +367,7 @@ fn switch_waits_for_enough_rehearsed_commands() {
         matches!(&blocker, BlockerKind::Rehearsal { commands, .. } if *commands == Some((0, 3))),
         "{blocker:?}"
     );
-    let next = change::next_window(fixture.run.machine.catalog(), change, NodeId(1));
+    let next = crate::apps::rehearsal::next_window(fixture.run.machine.catalog(), change, NodeId(1));
     let expected = OpenWindow {
         change,
         after: Index(0),
@@ -409,7 +409,7 @@ fn switch_waits_for_enough_rehearsed_commands() {
     assert_eq!(fixture.report(change, second, 2, found(1, 0, 9)), "done");
     assert_eq!(fixture.waits_for(change), "Some(Switch)");
     assert_eq!(
-        change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
+        crate::apps::rehearsal::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
         None
     );
     let catalog = fixture.run.machine.catalog();
@@ -464,7 +464,7 @@ fn differences_need_approval_and_nondeterminism_blocks() {
     let blocker = first_blocker(&fixture.run, change);
     assert!(matches!(&blocker, BlockerKind::Determinism { .. }), "{blocker:?}");
     assert_eq!(
-        change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
+        crate::apps::rehearsal::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
         None
     );
     assert_eq!(fixture.run.step(change, Step::Approve), "step_refused");
@@ -481,7 +481,7 @@ fn unresponsive_node_is_replaced_in_rehearsal() {
         .apply_members(index, voters.into(), Default::default());
     fixture.run.ready(3, change);
     let next = |fixture: &RehearsalRun, leader| {
-        let next = change::next_window(fixture.run.machine.catalog(), change, NodeId(leader));
+        let next = crate::apps::rehearsal::next_window(fixture.run.machine.catalog(), change, NodeId(leader));
         next.map(|open| open.nodes.iter().map(|node| node.0).collect::<Vec<_>>())
     };
     assert_eq!(next(&fixture, 1), Some(vec![2, 3]));

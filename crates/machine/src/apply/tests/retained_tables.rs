@@ -291,7 +291,7 @@ fn last_write_hour_is_tracked() {
         finalize: false,
     };
     let left_out = |run: &Run| {
-        let dropped = crate::change::tables_dropped(run.machine.catalog(), &without, &Safeguards::default());
+        let dropped = apps::tables_dropped(run.machine.catalog(), &without, &Safeguards::default());
         dropped
             .into_iter()
             .map(|(table, hour)| (table.to_owned(), hour))

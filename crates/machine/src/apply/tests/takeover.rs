@@ -1,7 +1,9 @@
 //! Tests of takeovers, in which one cluster starts to serve another cluster's clients.
 
 use super::*;
-use crate::state::machine::{CATALOG_KEY, SYSTEM_TABLE};
+use crate::SYSTEM_TABLE;
+use crate::state::sessions::Sessions;
+use crate::state::system::CATALOG_KEY;
 
 const BLUE: ClusterId = ClusterId(7);
 const GREEN: ClusterId = ClusterId(9000);
@@ -432,7 +434,7 @@ fn fence_duration_successors_and_pages_are_bounded() {
     let (rows, more) = blue.machine.export_client_state(&[], &blue.rows).unwrap();
     assert!(more && rows.len() == 1, "{} rows", rows.len());
     assert!(rows[0].value.len() as u64 <= CLIENT_STATE_REPLY_BYTES_MAX);
-    let mut sessions = crate::apply::sessions::Sessions::default();
+    let mut sessions = Sessions::default();
     assert_eq!(sessions.adopt(SessionId(1), &rows[0].value, TimeMs(1)), Ok(()));
 }
 

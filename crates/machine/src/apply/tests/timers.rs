@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::limits;
+use crate::tables::model::timers::TIMER_TABLE;
 
 impl Run {
     fn with_timers(act: Act) -> Run {
@@ -27,11 +28,7 @@ impl Run {
     }
 
     fn timer_rows(&self) -> usize {
-        self.rows
-            .rows
-            .keys()
-            .filter(|(id, _)| *id == crate::tables::timers::TIMER_TABLE)
-            .count()
+        self.rows.rows.keys().filter(|(id, _)| *id == TIMER_TABLE).count()
     }
 }
 

@@ -22,7 +22,8 @@ impl Run {
     }
 
     fn next(&self, change: ChangeId, leader: u64, now: u64) -> Option<Vec<u64>> {
-        let next = change::next_verification(self.machine.catalog(), change, NodeId(leader), TimeMs(now));
+        let next =
+            crate::apps::verification::next_verification(self.machine.catalog(), change, NodeId(leader), TimeMs(now));
         next.map(|assign| assign.nodes.iter().map(|node| node.0).collect())
     }
 

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 
 use super::next_batch;
-use crate::apply::refusal::refused;
-use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
+use crate::command::context::{CommandContext, Indexing, Tables};
+use crate::command::run::replace_row;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::effects::Effects;
+use crate::state::machine::{Machine, World};
 use crate::tables::batch::next_rows;
-use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, TableId, limits};
+use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, Stop, TableId, limits, refused};
 
 /// The result of converting a batch.
 #[derive(Default)]

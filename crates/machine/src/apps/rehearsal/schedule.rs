@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::apply::{Effects, Tables, expiry_time};
-use crate::tables::json;
-use crate::tables::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
+use crate::command::context::{Tables, expiry_time};
+use crate::state::effects::Effects;
+use crate::tables::model::json;
+use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
 use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError};
 
 /// Returns the schedules of the active and the new version. Both schedules cover every timer and expiry that either

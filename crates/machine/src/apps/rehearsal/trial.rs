@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::schedule::schedules;
-use crate::apply::{
-    CommandContext, CommandPosition, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload,
-};
 use crate::apps::contract::events::apply_downcasts;
+use crate::command::context::{CommandContext, Tables};
+use crate::command::run::{CommandPosition, CommandResult, command_outcome, required_upcasts, upcast_payload};
 use crate::log::entry::RequestView;
 use crate::manifest::EVENT_VERSION_FIRST;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::effects::Effects;
+use crate::state::machine::{Machine, World};
 use crate::{
     ApplicationVersion, Call, Catalog, ChangeId, Failure, FailureCode, Feature, Index, LossyDocument, Manifest, Misuse,
-    Outcome, Rehearser, Schedule, StateRead, TableId, TransformError, Trial, TrialResult, Upgrade,
+    Outcome, Rehearser, Schedule, StateRead, Stop, TableId, TransformError, Trial, TrialResult, Upgrade,
 };
 
 /// The highest placeholder id for tables that only the new version declares, which get their real ids at the switch.

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
 use crate::tables::{indexes, moves};
 use crate::{
     Aspect, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Findings, Index, NodeId, OpenWindow,
-    Readiness, Rehearsal, RehearsalPlan, Stage, Tally, TimeMs, Window, WindowReport, limits,
+    Readiness, Rehearsal, RehearsalPlan, Stage, Tally, TimeMs, Window, WindowReport, limits, refused,
 };
 
 /// The number of nodes that rehearse, if that many are available besides the leader. A finding of a single node could
@@ -115,14 +114,6 @@ fn close(rehearsal: &mut Rehearsal, time: TimeMs) {
     }
 }
 
-/// Closes all windows of a change's rehearsal, and retains its findings.
-pub(crate) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
-    if let Some(rehearsal) = catalog.rehearsals.get_mut(&id) {
-        rehearsal.open = None;
-        rehearsal.windows.clear();
-    }
-}
-
 /// Records a node's findings for a window. They are added to the rehearsal's result once all of the window's nodes have
 /// reported the same digest.
 pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs, report: WindowReport) -> Decision {
@@ -225,9 +216,10 @@ fn progress_blocker(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPl
     }
 }
 
-/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
-pub(crate) fn divergence_message(window: Index) -> String {
-    format!(
-        "two nodes came to different ends on the same commands, from entry {window} on: the version is not deterministic"
-    )
+impl Aspect {
+    /// Returns the aspects that every node knows at the cluster's level.
+    pub(crate) fn known_in(catalog: &Catalog) -> Vec<(Aspect, &'static str)> {
+        let is_known = |(aspect, _): &(Aspect, &str)| aspect.needs().is_none_or(|feature| catalog.has(feature));
+        Aspect::ALL.into_iter().filter(is_known).collect()
+    }
 }

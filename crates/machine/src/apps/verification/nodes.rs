@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
 use crate::apps::rehearsal::{choose, is_ready};
 use crate::{
     AssignVerification, BlockerKind, Catalog, ChangeEventKind, ChangeId, Decision, Index, NodeId, Rehearsal, RowTally,
-    Stage, TimeMs, VerificationReport, limits,
+    Stage, TimeMs, VerificationReport, limits, refused,
 };
 
 /// Returns the next assignment, if no node has been assigned yet or an assigned node's report is overdue.

@@ -4,7 +4,7 @@
 //! identically. Anything that changes a reply, or a byte of entries, state, snapshots or digests, must be a feature of
 //! a later level.
 
-use crate::{Catalog, Level};
+use crate::Level;
 
 /// A behavior that is enabled from a certain level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -213,24 +213,10 @@ impl Feature {
     }
 }
 
-impl Catalog {
-    /// Returns whether the cluster's level includes `feature`.
-    #[must_use]
-    pub fn has(&self, feature: Feature) -> bool {
-        self.cluster.level >= feature.level()
-    }
-
-    /// Returns human-readable descriptions of the limitations that raising the level would remove.
-    pub fn faults(&self) -> impl Iterator<Item = &'static str> {
-        let missing = Feature::ALL.into_iter().filter(|feature| !self.has(*feature));
-        missing.map(Feature::fault)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LEVEL_MAX;
+    use crate::{Catalog, LEVEL_MAX};
 
     #[test]
     fn maximum_level_has_every_feature() {

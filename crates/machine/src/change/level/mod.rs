@@ -11,11 +11,10 @@ pub(crate) mod features;
 
 use std::collections::BTreeSet;
 
-use crate::apply::refusal::refused;
 use crate::change::lifecycle;
 use crate::{
-    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, Decision, Feature, Index, Level, Node, NodeId,
-    RaiseWithout, RegisterNode, Stage, Subject, TimeMs,
+    Blocker, BlockerKind, Catalog, ChangeEventKind, Decision, Feature, Index, Level, Node, NodeId, Raise, RaiseWithout,
+    RegisterNode, Stage, Subject, TimeMs, refused,
 };
 
 /// The separator between a binary's version and its real maximum level, in the registration of a member that holds the
@@ -127,16 +126,6 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
     Decision::Done { index }
 }
 
-/// A raise of the cluster's level.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Raise {
-    /// The previous level.
-    pub from: Level,
-    /// The enabled level.
-    pub to: Level,
-}
-crate::record!(Raise { from, to });
-
 impl Node {
     /// If this node holds the level, returns the highest level that its binary really supports.
     #[must_use]
@@ -198,19 +187,6 @@ impl Catalog {
             ..node.registration()
         });
         released.collect()
-    }
-
-    /// Returns the level raises among the retained changes.
-    pub fn raises(&self) -> impl DoubleEndedIterator<Item = (&Change, Raise)> {
-        let changes = self.changes.values();
-        changes.filter_map(|change| match change.subject {
-            Subject::Level(raise) => Some((change, raise)),
-            Subject::Application(_)
-            | Subject::Members(_)
-            | Subject::Migration(_)
-            | Subject::Takeover(_)
-            | Subject::Security(_) => None,
-        })
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Request;
-use crate::Caller;
 use crate::log::codec::{Codec, Error, Reader, put_varint};
+use crate::{Body, Caller, Requester};
 
 /// A batch of requests, at least one of which has an authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,4 +80,13 @@ pub(super) fn read(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Option<A
             .ok_or_else(|| reader.invalid("a request refers to a caller that is not listed"))
     };
     (0..count).map(|_| one(reader)).collect()
+}
+
+/// An entry body together with its requester.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Attributed {
+    /// The requester.
+    pub by: Requester,
+    /// The requested operation.
+    pub body: Body,
 }

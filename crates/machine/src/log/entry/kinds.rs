@@ -6,12 +6,11 @@ use super::{
     Request, RequestsBy, RunTimers, TrimStreams,
 };
 use crate::log::codec::{Codec, Error, Reader};
-use crate::security::access::{Attributed, ChangeAccess};
 use crate::{
-    AssignVerification, ChangeSetting, ControlConversion, ControlMigration, ConvertRows, DropIndex, DropModule,
-    Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow, PlanMembers, PlanMigration,
-    PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion, SkipEntry, StepTakeover, SwitchFeed,
-    UpdateMember, VerificationReport, WindowReport, kafka,
+    AssignVerification, Attributed, ChangeAccess, ChangeSetting, ControlConversion, ControlMigration, ConvertRows,
+    DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow,
+    PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion,
+    SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport, kafka,
 };
 
 /// A property of an entry kind.

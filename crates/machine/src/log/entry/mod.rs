@@ -1,9 +1,10 @@
 //! Log entries. An encoded entry consists of a format byte, the number of its kind, a timestamp and a body.
 
-mod callers;
+pub(crate) mod callers;
 mod handover;
 mod kinds;
 mod packed;
+pub(crate) mod skip;
 mod streams;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -15,8 +16,8 @@ use bytes::Bytes;
 
 use super::codec::{Codec, Error, Reader, put_varint};
 use crate::{
-    Caller, ChangeId, ClusterId, Digest, Index, Level, Manifest, MeterNumber, NodeId, Safeguards, Sequence, SessionId,
-    StateDigest, TimeMs, limits, record,
+    Caller, ChangeId, ClusterId, Digest, Index, Level, Manifest, MeterNumber, NodeId, Readiness, Safeguards, Sequence,
+    SessionId, StateDigest, TimeMs, limits, record,
 };
 
 pub use callers::{RequestWithCaller, RequestsBy};
@@ -228,48 +229,6 @@ pub struct PurgeApplication {
     pub application: String,
 }
 record!(PurgeApplication { application });
-
-/// The result of a node's attempt to prepare a version for execution.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Readiness {
-    /// The node can run the version. Encoded as 1.
-    Ready {
-        /// The digest of the instrumented module, or of the name and version for native code. It must be equal on every
-        /// node.
-        instrumented: Digest,
-    },
-    /// The node cannot run the version. Encoded as 2.
-    Failed {
-        /// A human-readable reason.
-        reason: String,
-    },
-}
-
-impl Codec for Readiness {
-    fn encode(&self, out: &mut Vec<u8>) {
-        match self {
-            Readiness::Ready { instrumented } => {
-                put_varint(1, out);
-                instrumented.encode(out);
-            }
-            Readiness::Failed { reason } => {
-                put_varint(2, out);
-                reason.encode(out);
-            }
-        }
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        match reader.varint()? {
-            1 => Ok(Readiness::Ready {
-                instrumented: Codec::decode(reader)?,
-            }),
-            2 => Ok(Readiness::Failed {
-                reason: Codec::decode(reader)?,
-            }),
-            number => Err(reader.unknown("Readiness", number)),
-        }
-    }
-}
 
 /// A node's readiness report for a change.
 #[derive(Debug, Clone, PartialEq, Eq)]

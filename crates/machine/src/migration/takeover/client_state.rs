@@ -7,22 +7,14 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::apply::replace_row;
+use crate::command::run::replace_row;
 use crate::log::codec::Codec;
-use crate::state::machine::{CLIENT_STATE_TABLE, Machine, Stop, World};
-use crate::streams::is_partition;
-use crate::tables::timers::{TIMER_TABLE, has_failed, key_of, with_failure};
-use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
-
-/// One item of transferred client state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClientStateRow {
-    /// The item's kind and identity. Items are read in key order.
-    pub key: Bytes,
-    /// The item, encoded as it is in the state.
-    pub value: Bytes,
-}
-record!(ClientStateRow { key, value });
+use crate::state::machine::{Machine, World};
+use crate::state::system::CLIENT_STATE_TABLE;
+use crate::streams::model::is_partition;
+use crate::tables::model::timers::{self, TIMER_TABLE, key_of};
+use crate::tables::timers::{has_failed, with_failure};
+use crate::{Access, ClientStateRow, Consumer, Row, SessionId, Shape, StateError, StateRead, Stop, limits, record};
 
 /// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
@@ -175,7 +167,7 @@ impl Machine {
             }
             replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, &row.key, None)?;
         }
-        self.timer_next = crate::tables::timers::next_due(&*world.txn)?;
+        self.timer_next = timers::next_due(&*world.txn)?;
         Ok(all)
     }
 

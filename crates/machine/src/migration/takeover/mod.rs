@@ -12,132 +12,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::Migration;
-use crate::apply::refusal::refused;
 use crate::change::lifecycle;
-use crate::migration;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::{
-    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Report, Serving,
-    Stage, Step, Subject, TimeMs, limits, record, variants,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Migration,
+    PlanTakeover, Report, Serving, Stage, Step, StepTakeover, Stop, Subject, Takeover, TakeoverStep, TimeMs, limits,
+    migration, refused,
 };
 
-pub use client_state::ClientStateRow;
 pub use config::ActiveConfig;
-
-/// The plan for this cluster to take over from another one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlanTakeover {
-    /// The HTTP addresses of the source cluster's nodes.
-    pub from: Vec<String>,
-    /// The source cluster's id.
-    pub cluster: ClusterId,
-    /// The maximum time, in milliseconds, for which the source may remain fenced.
-    pub hold_ms: u64,
-    /// Human-readable names of the data that the takeover excludes.
-    pub excluded: Vec<String>,
-}
-record!(PlanTakeover {
-    from,
-    cluster,
-    hold_ms,
-    excluded
-});
-
-/// A takeover and its progress.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Takeover {
-    pub plan: PlanTakeover,
-    /// The index of the source's fence, once this cluster knows it.
-    pub fence: Option<Index>,
-    /// The key of the last client state row that was transferred.
-    pub last: Bytes,
-    /// Whether all client state has been transferred.
-    pub has_client_state: bool,
-    /// The reason for a pending abort. Only the source knows whether it has already handed over, so the abort may not
-    /// succeed.
-    pub giving_up: Option<String>,
-    /// Whether the source has handed over. This cluster then activates the staged state and starts to serve.
-    pub decided: bool,
-    /// Whether this cluster's own outdated client state has been deleted.
-    pub cleared: bool,
-    /// This cluster's serving state before the takeover.
-    pub before: Serving,
-    /// The clusters whose clients the source was serving.
-    pub predecessors: BTreeSet<ClusterId>,
-}
-record!(Takeover {
-    plan,
-    fence,
-    last,
-    has_client_state,
-    giving_up,
-    decided,
-    cleared,
-    before,
-    predecessors
-});
-
-impl Takeover {
-    /// Returns whether this takeover reverts an earlier one, in which this cluster handed over to the source.
-    #[must_use]
-    pub fn is_reverse(&self) -> bool {
-        matches!(&self.before, Serving::HandedOver { fence, .. } if fence.to == self.plan.cluster)
-    }
-}
-
-/// An entry that records the progress of a takeover.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StepTakeover {
-    /// The takeover.
-    pub change: ChangeId,
-    pub step: TakeoverStep,
-}
-record!(StepTakeover { change, step });
-
-/// A step of a takeover.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TakeoverStep {
-    /// The source cluster was fenced.
-    Fenced {
-        /// The index of the fence in the source's log.
-        fence: Index,
-    },
-    /// A page of the source's client state: sessions, consumers, timers and access control.
-    Carry {
-        /// The source's log time.
-        time: TimeMs,
-        /// The clusters whose clients the source serves.
-        predecessors: BTreeSet<ClusterId>,
-        /// The last key of the previous page. This makes an outdated page from a former leader a no-op.
-        after: Bytes,
-        /// The rows, in key order.
-        rows: Vec<ClientStateRow>,
-        /// Whether this is the last page.
-        all: bool,
-    },
-    /// The source has handed over. This cluster activates a batch of the staged state, and starts to serve once all of
-    /// it is active. The leader repeats this step until then.
-    Open {
-        /// The fence after which the source handed over.
-        fence: Index,
-        /// Whether an operator has declared the source lost, without knowing whether it handed over.
-        forced: bool,
-    },
-    /// Aborts the takeover, if that is still possible.
-    Fail {
-        /// The human-readable reason.
-        reason: String,
-        /// Whether the source has confirmed that it lifted the fence and continues to serve.
-        lifted: bool,
-    },
-}
-variants!(TakeoverStep {
-    1 Fenced { fence },
-    2 Carry { time, predecessors, after, rows, all },
-    3 Open { fence, forced },
-    4 Fail { reason, lifted },
-});
 
 impl Catalog {
     /// Returns the takeover that is in progress, if any.

@@ -1,51 +1,8 @@
 //! Actions that are checked against grants, and the action that each kind of entry requires.
 
-use std::fmt;
-
-use super::{ANONYMOUS, AUDIT_STREAM, Right};
-use crate::{Body, Catalog, ChangeId, HandoverStep, Subject};
-
-/// An action that a caller wants to perform. It is permitted if one of the caller's grants covers it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Action<'a> {
-    /// The required right.
-    pub right: Right,
-    /// The application or stream. If `None`, a grant for any of them is sufficient.
-    pub of: Option<&'a str>,
-    /// The command, query, table or consumer. If `None`, a grant for any of them is sufficient.
-    pub what: Option<&'a str>,
-}
+use crate::{Action, Body, Catalog, ChangeId, HandoverStep, Right, Subject};
 
 impl<'a> Action<'a> {
-    /// Creates an action that has no target.
-    #[must_use]
-    pub fn to(right: Right) -> Action<'a> {
-        Action {
-            right,
-            of: None,
-            what: None,
-        }
-    }
-
-    /// Creates an action on an application or a stream.
-    #[must_use]
-    pub fn with(right: Right, of: &'a str) -> Action<'a> {
-        Action {
-            of: Some(of),
-            ..Action::to(right)
-        }
-    }
-
-    /// Returns the action of reading a stream. A table's feed requires the same permission as its rows.
-    #[must_use]
-    pub fn to_follow(stream: &'a str) -> Action<'a> {
-        match stream.strip_suffix(".changes").and_then(|feed| feed.split_once('.')) {
-            Some((application, table)) => Action::within(Right::Read, application, table),
-            None if stream == AUDIT_STREAM => Action::to(Right::Administer),
-            None => Action::with(Right::Follow, stream),
-        }
-    }
-
     /// Returns the permission to take a step of a change, which depends on the kind of change.
     #[must_use]
     pub fn to_control_change(catalog: &'a Catalog, change: ChangeId) -> Action<'a> {
@@ -56,25 +13,6 @@ impl<'a> Action<'a> {
                 Action::to(Right::Operate)
             }
         }
-    }
-
-    /// Creates an action on one item of an application or a stream.
-    #[must_use]
-    pub fn within(right: Right, of: &'a str, what: &'a str) -> Action<'a> {
-        Action {
-            what: Some(what),
-            ..Action::with(right, of)
-        }
-    }
-}
-
-impl fmt::Display for Action<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.right.name())?;
-        for name in [self.of, self.what].into_iter().flatten() {
-            write!(formatter, " {name}")?;
-        }
-        Ok(())
     }
 }
 
@@ -149,16 +87,5 @@ impl Body {
             | Body::ImportEvents(_)
             | Body::StepTakeover(_) => Action::to(Right::Operate),
         }
-    }
-}
-
-/// Returns the message for a denied action. It names no roles, because only administrators may see those.
-/// The text is part of a failure, so it is frozen. Show it with [`crate::translate`].
-pub(crate) fn denied(name: &str, action: &dyn fmt::Display) -> String {
-    match name {
-        ANONYMOUS => {
-            format!("`{action}` takes credentials, and none were shown: sign in with a token or a certificate")
-        }
-        name => format!("{name} has no right to `{action}`: ask an administrator of the cluster for it"),
     }
 }

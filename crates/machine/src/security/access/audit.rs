@@ -1,37 +1,19 @@
 //! Entries that record their requester. Apply checks the requester's permission again and writes the request to the
 //! audit stream.
 
-use super::{ANONYMOUS, Access, Action, Caller, ChangeAccess, Permission, Right, TokenId, action};
-use crate::apply::refusal::refused;
+use super::Permission;
+use crate::command::run::permission_denied;
 use crate::log::codec::{Codec, Error, Reader};
+use crate::security::model::action;
 use crate::state::machine::Machine;
-use crate::tables::json::quoted;
-use crate::{Body, Cause, Decision, EVENT_VERSION_FIRST, Feature, Index, Outcome, RequestView, StateTxn, record};
+use crate::tables::model::json::quoted;
+use crate::{
+    AUDIT_STREAM, Access, Action, Attributed, Body, Caller, ChangeAccess, Decision, EVENT_VERSION_FIRST, Feature,
+    Index, Outcome, RequestView, Requester, Right, StateTxn, TokenId, refused,
+};
 
-/// The name of the audit stream. It cannot collide with an application's streams, whose names start with the
-/// application's name and a dot.
-pub const AUDIT_STREAM: &str = "audit";
 /// The maximum length, in bytes, of each string in the audit record of a rejected request.
 const REFUSED_BYTES_MAX: usize = 300;
-
-/// The client that requested an entry, and its address.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Requester {
-    /// The client's identity, or `None` if it is anonymous.
-    pub caller: Option<Caller>,
-    /// The client's address as seen by the receiving node. Informational only.
-    pub from: String,
-}
-record!(Requester { caller, from });
-
-/// An entry body together with its requester.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Attributed {
-    /// The requester.
-    pub by: Requester,
-    /// The requested operation.
-    pub body: Body,
-}
 
 /// The whole struct is boxed because very few entries have a requester.
 impl Codec for Box<Attributed> {
@@ -146,19 +128,6 @@ impl Machine {
     }
 }
 
-/// Returns the outcome of a command that was sent in another principal's session.
-pub(crate) fn foreign_session(request: &RequestView<'_>) -> Outcome {
-    let action = Action::within(Right::Send, request.application, request.command);
-    permission_denied(request.caller.as_deref(), &action)
-}
-
-#[cold]
-fn permission_denied(caller: Option<&Caller>, action: &Action<'_>) -> Outcome {
-    let name = caller.map_or(ANONYMOUS, |caller| &caller.name).to_owned();
-    let action = action.to_string();
-    Outcome::Failed(Cause::Denied { name, action }.into())
-}
-
 /// The description of a request in the audit stream.
 pub(crate) struct AuditRecord {
     entry: &'static str,
@@ -184,14 +153,6 @@ impl AuditRecord {
             message += &format!(",\"what\":{}", short(&self.what));
         }
         format!("{message},\"outcome\":\"{outcome}\"")
-    }
-}
-
-impl Requester {
-    /// Returns the principal's name.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
     }
 }
 

@@ -8,14 +8,10 @@
 
 use std::borrow::Cow;
 
-use super::{Action, Caller, Grant, Right};
 use crate::manifest::{DOCUMENTS, is_name};
-use crate::tables::json;
-use crate::tables::json::Items;
-use crate::{Catalog, Digest, Feature, Request};
+use crate::tables::model::json::{self, Items};
+use crate::{Action, Caller, Catalog, Digest, Feature, Grant, Request, Right};
 
-/// The manifest text that distinguishes the built-in application from a user's application of the same name.
-const ABOUT: &str = "Collections of JSON documents, without code of one's own";
 /// The table that stores the files of all collections.
 const CHUNKS_TABLE: &str = "pieces";
 /// Tables that hold data of all collections. No per-collection grant covers them.
@@ -74,13 +70,6 @@ pub fn upload_name(collection: Option<&str>, unique: Digest) -> String {
 }
 
 impl Catalog {
-    /// Returns whether `application` is the built-in documents application, which need not be installed yet.
-    #[must_use]
-    pub fn is_builtin_documents(&self, application: &str) -> bool {
-        let is_builtin = |version: &crate::ApplicationVersion| version.manifest.about == ABOUT;
-        application == DOCUMENTS && self.active_version(DOCUMENTS).is_none_or(is_builtin)
-    }
-
     /// Returns the permission that decides whether `caller` may send a command: the caller may send it if and only if
     /// it has that permission. If the command requires several, the result is the first one that the caller lacks.
     #[must_use]
@@ -103,14 +92,6 @@ impl Catalog {
         };
         let any_command = Action::with(Right::Send, DOCUMENTS);
         result.err().unwrap_or(any_command.into())
-    }
-
-    /// Returns whether a reply to `caller` must not name the rows of a table, because it is a collection that the
-    /// caller may not read.
-    pub(crate) fn hides_documents(&self, caller: Option<&Caller>, application: &str, table: &str) -> bool {
-        self.has(Feature::CollectionGrants)
-            && self.is_builtin_documents(application)
-            && !self.allows(caller, &Action::within(Right::Read, application, table))
     }
 
     /// Returns the permission that `caller` lacks to send a `documents` command for one collection, if any.

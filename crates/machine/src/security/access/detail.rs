@@ -1,7 +1,6 @@
 //! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
-use super::ChangeAccess;
-use crate::{Body, Catalog, Security, Step, TokenId};
+use crate::{Body, Catalog, ChangeAccess, Security, Step, TokenId};
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
 const LISTED_MAX: usize = 32;

@@ -1,4 +1,7 @@
-use super::*;
+use std::collections::BTreeSet;
+
+use crate::log::codec::Codec;
+use crate::*;
 
 fn access(provided: &[(&str, &str)]) -> Access {
     let mut access = Access {

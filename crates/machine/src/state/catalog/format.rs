@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Catalog;
-use crate::change::{decode_others, decode_upgrades, encode_others, encode_upgrades};
+use crate::change::model::record::{decode_others, decode_upgrades, encode_others, encode_upgrades};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::{Contract, GroupId, Version};
 

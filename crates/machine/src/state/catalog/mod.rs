@@ -4,21 +4,24 @@
 //! large is a [`Section`], so that an update copies only the sections that it modifies. To store a new field, append it
 //! to the table in `format.rs`.
 
+mod changes;
 mod format;
+pub(crate) mod history;
+mod lookups;
 mod section;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use section::Section;
-
 use crate::kafka::{Topic, replies_of};
-use crate::security::access::AUDIT_STREAM;
-use crate::tables::timers::failed_timers_of;
+use crate::tables::model::timers::failed_timers_of;
 use crate::{
-    Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest, Feature, Feeds,
-    GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, ReadError, Rehearsal, RehearsalPlan,
-    SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version, feed_of, record,
+    AUDIT_STREAM, Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest,
+    Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, Rehearsal, RehearsalPlan,
+    Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version, feed_of,
+    record,
 };
+
+pub use section::Section;
 
 /// The complete catalog as of one log index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -98,25 +101,6 @@ pub struct ClusterCatalog {
     /// Connection security settings.
     pub security: Security,
 }
-
-/// The record of an application's removal from service.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Removed {
-    /// The entry that removed the application.
-    pub index: Index,
-    /// The log time of the removal.
-    pub time: TimeMs,
-    /// The version that was active.
-    pub version: Version,
-    /// The reason that the operator gave.
-    pub reason: String,
-}
-record!(Removed {
-    index,
-    time,
-    version,
-    reason
-});
 
 /// An application that is installed, or whose installation was planned.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -221,16 +205,6 @@ impl Catalog {
     pub fn active_version(&self, application: &str) -> Option<&ApplicationVersion> {
         let application = self.applications.get(application)?;
         application.versions.get(&application.active?)
-    }
-
-    /// Returns the error for a read from an application that has no active version.
-    #[must_use]
-    pub fn inactive_read_error(&self, name: &str) -> ReadError {
-        let application = name.to_owned();
-        match self.removed.get(name).cloned() {
-            Some(removed) => ReadError::ApplicationRemoved { application, removed },
-            None => ReadError::UnknownApplication(application),
-        }
     }
 
     /// Returns the failure cause for a command to an application that has no active version.
@@ -380,5 +354,17 @@ impl Catalog {
             Some(known) => known.name.clone(),
             None => format!("node {node}"),
         }
+    }
+
+    /// Returns whether the cluster's level includes `feature`.
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
+        self.cluster.level >= feature.level()
+    }
+
+    /// Returns human-readable descriptions of the limitations that raising the level would remove.
+    pub fn faults(&self) -> impl Iterator<Item = &'static str> {
+        let missing = Feature::ALL.into_iter().filter(|feature| !self.has(*feature));
+        missing.map(Feature::fault)
     }
 }

@@ -1,44 +1,17 @@
 //! Index backfill, at one batch per entry, and deletion of indexes that are no longer needed.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use bytes::Bytes;
-
-use super::{Indexes, RowViolation, StoredIndex, describe_rows};
-use crate::apply::refusal::refused;
-use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
+use crate::command::context::{CommandContext, Indexing, Tables};
+use crate::command::run::replace_row;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::effects::Effects;
+use crate::state::machine::{Machine, World};
 use crate::tables::batch::next_rows;
-use crate::{BlockerKind, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
-
-/// Backfills the next batch of a table's rows into an index.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FillIndex {
-    pub application: String,
-    /// The table that stores the index.
-    pub index: TableId,
-    /// The expected backfill cursor. It ensures that a stale batch from an earlier leader has no effect.
-    pub after: Bytes,
-    /// The maximum number of rows to scan.
-    pub rows: u64,
-}
-record!(FillIndex {
-    application,
-    index,
-    after,
-    rows
-});
-
-/// Deletes a batch of rows from an index, or from the source table of a move, that no version needs.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DropIndex {
-    pub application: String,
-    /// The table to delete rows from.
-    pub index: TableId,
-}
-record!(DropIndex { application, index });
+use crate::{
+    BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
+    Stop, StoredIndex, TableId, TimeMs, limits, refused,
+};
 
 /// Returns the next backfill batch for an application's indexes, of at most `rows` rows, if one is due.
 #[must_use]
@@ -101,77 +74,6 @@ fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
         first: index.samples.first().cloned(),
     };
     (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { pending: ahead })
-}
-
-/// The status of a change's new index that is incomplete or has violations.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingIndex {
-    /// The index's name.
-    pub index: String,
-    /// The indexed table.
-    pub table: String,
-    /// The number of rows that the backfill has scanned.
-    pub scanned: u64,
-    /// Whether an operator has paused the backfill.
-    pub paused: bool,
-    /// The number of rows that violate uniqueness.
-    pub duplicates: u64,
-    /// The number of rows that cannot be converted to the index's shape.
-    pub failed: u64,
-    /// An example of a duplicate or failed row.
-    pub first: Option<RowViolation>,
-}
-
-impl PendingIndex {
-    /// Returns whether any rows are duplicates or cannot be converted.
-    pub(crate) fn has_violations(&self) -> bool {
-        self.duplicates + self.failed > 0
-    }
-}
-
-/// Describes the problem and how to fix it.
-impl fmt::Display for PendingIndex {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PendingIndex {
-            index, table, scanned, ..
-        } = self;
-        if !self.has_violations() {
-            write!(
-                formatter,
-                "index {index} of table {table} is being backfilled: {scanned} rows so far"
-            )?;
-            return if self.paused {
-                formatter.write_str("; paused (seachange app convert APP --resume)")
-            } else {
-                Ok(())
-            };
-        }
-        let equal = describe_rows(
-            self.duplicates,
-            "has the same values as another row",
-            "have the same values as other rows",
-        );
-        let failed = describe_rows(
-            self.failed,
-            "cannot be converted to the table's shape",
-            "cannot be converted to the table's shape",
-        );
-        let unique = if equal.is_some() { "unique " } else { "" };
-        let kinds: Vec<String> = equal.into_iter().chain(failed).collect();
-        write!(
-            formatter,
-            "{unique}index {index} of table {table}: {}",
-            kinds.join(", and ")
-        )?;
-        match &self.first {
-            Some(first) => write!(
-                formatter,
-                " ({}): update or delete those rows, or abort the change",
-                first.message()
-            ),
-            None => formatter.write_str(": abort the change, and plan it again to identify the rows"),
-        }
-    }
 }
 
 impl Machine {
@@ -312,13 +214,5 @@ impl Machine {
             indexes.retain(|_, indexes| !indexes.stored.is_empty() || !indexes.dropped.is_empty());
         }
         Ok(Decision::Done { index })
-    }
-}
-
-impl Catalog {
-    /// Returns the tables that store an application's current and dropped indexes.
-    pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
-        let indexes = self.indexes.get(name).into_iter();
-        indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped).copied())
     }
 }

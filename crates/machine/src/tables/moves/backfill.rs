@@ -1,35 +1,13 @@
 //! Backfill of the target tables of moves, at one batch per entry.
 
-use std::fmt;
-
-use bytes::Bytes;
-
-use super::RunningMoves;
-use crate::apply::refusal::refused;
-use crate::apply::{CommandContext, DirectedMove, Tables};
+use crate::command::context::{CommandContext, DirectedMove, Tables};
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, World};
 use crate::tables::batch::next_rows;
-use crate::tables::indexes::{RowViolation, describe_rows};
-use crate::{BlockerKind, Catalog, ChangeId, Decision, Index, Misuse, StoredMove, record};
-
-/// Moves the next rows of a table. After the switch, checks them for missing parts instead.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FillTable {
-    pub application: String,
-    /// The position of the move in its change's list of moves.
-    pub number: u64,
-    /// The expected backfill cursor. It ensures that a stale batch from an earlier leader has no effect.
-    pub after: Bytes,
-    /// The maximum number of rows to move.
-    pub rows: u64,
-}
-record!(FillTable {
-    application,
-    number,
-    after,
-    rows
-});
+use crate::{
+    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, Stop, StoredMove,
+    refused,
+};
 
 /// Returns the next backfill batch for an application's moves, of at most `rows` rows, if one is due.
 #[must_use]
@@ -67,76 +45,6 @@ fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
         first: one.samples.first().cloned(),
     };
     (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { pending: ahead })
-}
-
-/// The status of a move that is incomplete or has violations.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingMove {
-    /// The change that the move belongs to.
-    pub change: ChangeId,
-    /// The source table.
-    pub from: String,
-    /// The target table.
-    pub to: String,
-    /// The number of rows that the backfill has scanned.
-    pub scanned: u64,
-    /// Whether an operator has paused the backfill.
-    pub paused: bool,
-    /// The number of rows whose target key is owned by another row.
-    pub clashes: u64,
-    /// The number of rows that cannot be moved.
-    pub failed: u64,
-    /// An example of a conflicting or failed row.
-    pub first: Option<RowViolation>,
-}
-
-impl PendingMove {
-    /// Returns whether any rows conflict or cannot be moved.
-    pub(crate) fn has_violations(&self) -> bool {
-        self.clashes + self.failed > 0
-    }
-}
-
-/// Describes the problem and how to fix it.
-impl fmt::Display for PendingMove {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PendingMove { from, to, scanned, .. } = self;
-        if !self.has_violations() {
-            write!(
-                formatter,
-                "rows are being moved from table {from} to table {to}: {scanned} so far"
-            )?;
-            return if self.paused {
-                formatter.write_str("; paused (seachange app convert APP --resume)")
-            } else {
-                Ok(())
-            };
-        }
-        let clashes = describe_rows(
-            self.clashes,
-            "has the same target key as another row",
-            "have the same target keys as other rows",
-        );
-        let failed = describe_rows(self.failed, "cannot be moved", "cannot be moved");
-        let kinds: Vec<String> = clashes.into_iter().chain(failed).collect();
-        write!(
-            formatter,
-            "in the move from table {from} to table {to}, {}",
-            kinds.join(", and ")
-        )?;
-        if let Some(first) = &self.first {
-            write!(formatter, " ({})", first.message())?;
-        }
-        formatter.write_str(": update or delete those rows")?;
-        if self.failed > 0 {
-            write!(
-                formatter,
-                ", skip the rows that cannot be moved (seachange change approve {})",
-                self.change
-            )?;
-        }
-        formatter.write_str(", or abort the change")
-    }
 }
 
 impl Machine {

@@ -5,26 +5,7 @@
 //! [`StoredMove::failed`] counts the missing parts. While there are any, a manual revert needs approval, and every
 //! revert records them in the change's history.
 
-use super::{MoveProgram, RunningMoves, StoredMove};
-use crate::apply::refusal::refused;
-use crate::{Catalog, ChangeEventKind, ChangeId, Decision, Feature};
-
-impl StoredMove {
-    /// Returns whether this move copies the main part of a split row: the fields that no other move copies. Every row
-    /// has a main part, which is stored under the row's original key.
-    pub(crate) fn is_main_part(&self) -> bool {
-        matches!(self.spec.forward.document, Some(MoveProgram::Keep { .. }))
-    }
-}
-
-impl RunningMoves {
-    /// Returns whether a move copies only a part of each source row, and shares its source table with another move.
-    pub(crate) fn is_part(&self, number: usize) -> bool {
-        let is_shared = |one: &StoredMove| self.moves.iter().filter(|other| other.from == one.from).count() > 1;
-        let one = self.moves.get(number);
-        one.is_some_and(|one| !one.spec.is_whole() && is_shared(one))
-    }
-}
+use crate::{Catalog, ChangeEventKind, ChangeId, Decision, Feature, RunningMoves, StoredMove, refused};
 
 fn switched(catalog: &Catalog, change: ChangeId) -> Option<&RunningMoves> {
     let moving = catalog.moving(&catalog.upgrade(change)?.application)?;

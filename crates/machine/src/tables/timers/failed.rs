@@ -5,19 +5,17 @@
 
 use bytes::Bytes;
 
-use super::version::prepend_member;
-use super::{TIMER_TABLE, key_of, parts, row_of};
+use crate::command::context::timer_version::prepend_member;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World, decode};
-use crate::tables::indexes::prefix_range;
-use crate::tables::json::quoted;
-use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, TimeMs, limits, record};
+use crate::state::machine::{Machine, World};
+use crate::state::system::decode;
+use crate::tables::model::indexes::bounds::prefix_range;
+use crate::tables::model::json::quoted;
+use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, failure_key, key_of, parts, row_of};
+use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, Stop, TimeMs, limits, record};
 
 /// The table name under which a [`Read::Scan`](crate::Read::Scan) lists an application's failed timers.
 pub const FAILED_TIMERS: &str = "/timers/failed";
-
-/// Key prefix of failure records. The application's name, a zero byte and the timer's key follow.
-const FAILURES: u8 = 2;
 
 /// The number of additional times that the retry delay is doubled if a timer exhausts its fuel. Each such attempt
 /// delays all applications.
@@ -94,11 +92,6 @@ impl TimerFailure {
         );
         [head.as_bytes(), timer, b"}"].concat().into()
     }
-}
-
-/// Returns the key of the failure record of the timer that is stored under `by_key`.
-pub(crate) fn failure_key(by_key: &[u8]) -> Vec<u8> {
-    [&[FAILURES], by_key.get(1..).unwrap_or_default()].concat()
 }
 
 pub(super) fn failure_of(state: &dyn StateRead, by_key: &[u8]) -> Result<Option<TimerFailure>, StateError> {
@@ -207,7 +200,7 @@ impl Machine {
 
     /// Stores a timer that was transferred from another cluster, replacing any timer of the same owner and key.
     pub(crate) fn carry_timer(&mut self, owner_and_key: &[u8], row: &Bytes, world: &mut World<'_>) -> Result<(), Stop> {
-        let by_key = [&[super::BY_KEY], owner_and_key].concat();
+        let by_key = [&[BY_KEY], owner_and_key].concat();
         self.take_failure(&by_key, world)?;
         let Some((failure, row)) = split_failure(row).filter(|_| self.catalog.has(Feature::FailedTimers)) else {
             return self.store_timer(owner_and_key, row, world);

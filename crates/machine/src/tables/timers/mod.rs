@@ -11,34 +11,16 @@ mod postponed;
 mod queue;
 mod retry;
 mod run;
-mod version;
 
 use bytes::Bytes;
 
-pub use failed::FAILED_TIMERS;
-pub(crate) use failed::{failure_key, has_failed, list_failed, with_failure};
-pub(crate) use holds::{effective_expiry, has_holds, stamp};
-pub(crate) use queue::next_due;
+use super::model::timers::{BY_KEY, TIMER_TABLE, by_time, due_key, key_of, next_due, parts};
+use crate::state::machine::{Machine, World};
+use crate::{Feature, Outcome, Request, Stop, TableId, TimeMs};
 use queue::{due, due_of_applications};
-pub use retry::{ResolveTimers, TimerAction};
-pub use version::{TIMER_VERSION_PREFIX, timer_command};
-pub(crate) use version::{highest_version, with_version};
 
-use super::json;
-use crate::manifest::is_name;
-use crate::state::machine::{Machine, Stop, World};
-use crate::{Feature, Outcome, Request, TableId, TimeMs};
-
-/// The table name under which an application accesses its timers. It is not a valid name for an ordinary table.
-pub const TIMERS: &str = "/timers";
-
-/// The prefix that turns a table's name into the name under which an application accesses the expiry times of its rows.
-pub const EXPIRY: &str = "/until/";
-
-/// Returns the owner of a table's expiry timers. It is not a valid application name.
-pub(crate) fn owner_of_rows(application: &str, table: TableId) -> String {
-    format!("{application}/{}", table.0)
-}
+pub use failed::FAILED_TIMERS;
+pub(crate) use failed::{has_failed, list_failed, with_failure};
 
 /// Returns the application of a timer's owner, and the table if the timer is a row expiry.
 fn application_of(owner: &str) -> (&str, Option<TableId>) {
@@ -46,71 +28,6 @@ fn application_of(owner: &str) -> (&str, Option<TableId>) {
         Some((application, table)) => (application, Some(TableId(table.parse().unwrap_or_default()))),
         None => (owner, None),
     }
-}
-
-/// Returns the name of the stream that reports an application's refused and failed timers.
-#[must_use]
-pub(crate) fn failed_timers_of(application: &str) -> String {
-    format!("{application}.timers.failed")
-}
-
-/// Holds the timers of all applications.
-pub(crate) const TIMER_TABLE: TableId = TableId(3);
-
-/// The prefix of the timer rows. It is followed by the owner, a zero byte and the key.
-const BY_KEY: u8 = 0;
-/// The prefix of the time index. It is followed by the due time, the owner, a zero byte and the key.
-const BY_TIME: u8 = 1;
-
-/// A parsed timer document.
-pub(crate) struct Timer<'t> {
-    pub(crate) at: TimeMs,
-    command: &'t str,
-    version: u16,
-    payload: &'t [u8],
-}
-
-impl<'t> Timer<'t> {
-    /// Parses `{"at_ms":…,"command":…,"version":…,"payload":…}`. The last two fields are optional. Returns `None` if it
-    /// is invalid.
-    pub(crate) fn read(document: &'t [u8]) -> Option<Timer<'t>> {
-        let value = |pointer| json::find(document, pointer).map(json::value);
-        let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse::<u64>().ok();
-        let command = value("/command")?.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
-        let command = std::str::from_utf8(command).ok().filter(|name| is_name(name))?;
-        let version = value("/version").map_or(Some(1), number)?;
-        Some(Timer {
-            at: TimeMs(number(value("/at_ms")?)?),
-            command,
-            version: u16::try_from(version).ok()?,
-            payload: value("/payload").unwrap_or_default(),
-        })
-    }
-}
-
-/// Encodes a timer row: the due time, which may be later than the document's `at_ms`, followed by the document.
-pub(crate) fn row_of(due: TimeMs, document: &[u8]) -> Bytes {
-    [&due.0.to_be_bytes(), document].concat().into()
-}
-
-/// Decodes a timer row into its due time and its document.
-pub(crate) fn parts(row: &Bytes) -> Option<(TimeMs, Bytes)> {
-    let due = row.first_chunk()?;
-    Some((TimeMs(u64::from_be_bytes(*due)), row.slice(due.len()..)))
-}
-
-/// Returns the key of a timer's row.
-pub(crate) fn key_of(owner: &str, key: &[u8]) -> Vec<u8> {
-    [&[BY_KEY], owner.as_bytes(), &[0], key].concat()
-}
-
-/// Returns the key of a timer's entry in the time index.
-pub(crate) fn due_key(at: TimeMs, owner: &str, key: &[u8]) -> Vec<u8> {
-    by_time(at, &key_of(owner, key)[1..])
-}
-
-fn by_time(at: TimeMs, owner_and_key: &[u8]) -> Vec<u8> {
-    [&[BY_TIME], &at.0.to_be_bytes()[..], owner_and_key].concat()
 }
 
 impl Machine {
@@ -131,7 +48,7 @@ impl Machine {
             shape: crate::Shape(0),
             document,
         });
-        crate::apply::replace_row(&mut self.position.digest, world.txn, TIMER_TABLE, key, row)?;
+        crate::command::run::replace_row(&mut self.position.digest, world.txn, TIMER_TABLE, key, row)?;
         Ok(())
     }
 

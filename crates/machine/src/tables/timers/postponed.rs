@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 
-use super::{BY_KEY, TIMER_TABLE, Timer, key_of, next_due, parts, row_of};
-use crate::state::machine::{Machine, Stop, World};
-use crate::{Feature, TimeMs, limits};
+use crate::state::machine::{Machine, World};
+use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, Timer, key_of, next_due, parts, row_of};
+use crate::{Feature, Stop, TimeMs, limits};
 
 /// Key prefix of the markers. It is followed by the application, a zero byte and the timer's key. The value is the
 /// postponed time.

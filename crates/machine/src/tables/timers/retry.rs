@@ -3,51 +3,14 @@
 use bytes::Bytes;
 
 use super::failed::{failed_keys, failure_of};
-use super::{TIMER_TABLE, due_key, key_of, next_due, parts, row_of};
-use crate::apply::refusal::refused;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World, decode};
-use crate::{Decision, Feature, Index, Version, limits, numbered, record};
+use crate::state::machine::{Machine, World};
+use crate::state::system::decode;
+use crate::tables::model::timers::{TIMER_TABLE, due_key, key_of, next_due, parts, row_of};
+use crate::{Decision, Feature, Index, ResolveTimers, Stop, TimerAction, Version, limits, record, refused};
 
 /// Key prefix of each application's [`Sweep`]. The application's name follows.
 const SWEEPS: u8 = 3;
-
-/// An operator's request to retry or cancel failed timers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ResolveTimers {
-    /// The application that scheduled the timers.
-    pub application: String,
-    /// The action to apply to each timer.
-    pub action: TimerAction,
-    /// At most [`limits::TIMER_RETRY_BATCH_MAX`] keys. Keys without a failed timer are ignored.
-    pub keys: Vec<Bytes>,
-}
-record!(ResolveTimers {
-    application,
-    action,
-    keys
-});
-
-/// An operator's action on a failed timer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TimerAction {
-    /// Makes the timer due now.
-    Retry,
-    /// Deletes the timer.
-    Cancel,
-}
-numbered!(TimerAction { Retry = 1, Cancel = 2 });
-
-impl TimerAction {
-    /// Returns the name used in the audit log.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            TimerAction::Retry => "retry",
-            TimerAction::Cancel => "cancel",
-        }
-    }
-}
 
 /// The progress of a sweep, which retries all of an application's failed timers after a version switch.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,14 +2,17 @@
 
 use bytes::Bytes;
 
+use super::application_of;
 use super::failed::TimerFailure;
-use super::queue::Due;
-use super::{TIMER_TABLE, Timer, application_of, due_key, failed_timers_of, has_holds, key_of, parts, row_of};
-use crate::apply::{CommandContext, Origin, Tables, WriteOrigin, command_outcome};
+use crate::command::context::expiry::has_holds;
+use crate::command::context::{CommandContext, Tables};
+use crate::command::internal::Origin;
+use crate::command::run::{WriteOrigin, command_outcome};
 use crate::log::entry::RequestView;
-use crate::state::machine::{Machine, Stop, World};
-use crate::tables::json::quoted;
-use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, TableId, TimeMs, Trap, limits};
+use crate::state::machine::{Machine, World};
+use crate::tables::model::json::quoted;
+use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, parts, row_of};
+use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, Stop, TableId, TimeMs, Trap, limits};
 
 /// The command name that a table's feed reports for the deletion of an expired row.
 const EXPIRE: &str = "expire";

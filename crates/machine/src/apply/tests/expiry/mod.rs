@@ -4,7 +4,7 @@ mod holds;
 
 use super::*;
 use crate::limits::TIMERS_OF_ENTRY_MAX;
-use crate::tables::timers::TIMER_TABLE;
+use crate::tables::model::timers::TIMER_TABLE;
 
 const EXPIRES: &str = "/until/notes";
 /// The time at which the rows of [`put_rows`] expire.

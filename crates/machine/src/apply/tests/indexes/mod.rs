@@ -5,7 +5,7 @@ mod unique;
 use proptest::prelude::*;
 
 use super::*;
-use crate::tables::indexes::Listing;
+use crate::tables::model::indexes::listing::Listing;
 
 fn index(name: &str, field: &str, unique: bool) -> TableIndex {
     TableIndex {
@@ -390,7 +390,7 @@ fn indexes_require_level_2() {
 #[test]
 fn invalid_index_declarations_are_rejected() {
     let check = |indexes: &[TableIndex]| {
-        crate::tables::indexes::check(indexes, &Run::manifest(1, 1, &[])).map_err(|error| error.0)
+        crate::tables::model::indexes::check(indexes, &Run::manifest(1, 1, &[])).map_err(|error| error.0)
     };
     let good = index("owner", "/owner", false);
     assert_eq!(check(std::slice::from_ref(&good)), Ok(()));

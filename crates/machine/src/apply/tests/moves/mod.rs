@@ -6,7 +6,7 @@ mod partial;
 use proptest::prelude::*;
 
 use super::*;
-use crate::tables::json;
+use crate::tables::model::json;
 
 /// Returns the moves that block `change`, which must have no other blockers.
 fn blocking_moves(run: &Run, change: ChangeId) -> Vec<PendingMove> {

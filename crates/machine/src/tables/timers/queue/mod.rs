@@ -5,47 +5,14 @@
 
 mod rotation;
 
-use bytes::Bytes;
-
 use self::rotation::Rotation;
-use super::{BY_TIME, TIMER_TABLE, application_of, by_time, due_key, key_of, parts, row_of};
+use super::application_of;
 use crate::log::codec::Codec;
-use crate::state::machine::{Machine, Stop, World};
-use crate::{Decision, FailureCode, Feature, Index, Outcome, RunTimers, StateError, StateRead, TimeMs, limits};
-
-/// A timer that is due.
-pub(super) struct Due {
-    pub(super) at: TimeMs,
-    pub(super) owner: String,
-    pub(super) key: Bytes,
-}
-
-/// A key of the time index, split into its parts.
-struct IndexKey<'k> {
-    at: TimeMs,
-    owner: &'k [u8],
-    key: &'k [u8],
-}
-
-impl<'k> IndexKey<'k> {
-    fn parse(key: &'k [u8]) -> Option<IndexKey<'k>> {
-        let (at, rest) = key.strip_prefix(&[BY_TIME])?.split_first_chunk()?;
-        let (owner, key) = rest.split_at(rest.iter().position(|byte| *byte == 0)?);
-        Some(IndexKey {
-            at: TimeMs(u64::from_be_bytes(*at)),
-            owner,
-            key: &key[1..],
-        })
-    }
-
-    fn to_due(&self) -> Due {
-        Due {
-            at: self.at,
-            owner: String::from_utf8_lossy(self.owner).into_owned(),
-            key: Bytes::copy_from_slice(self.key),
-        }
-    }
-}
+use crate::state::machine::{Machine, World};
+use crate::tables::model::timers::{
+    BY_TIME, Due, IndexKey, TIMER_TABLE, by_time, due_key, key_of, next_due, parts, row_of,
+};
+use crate::{Decision, FailureCode, Feature, Index, Outcome, RunTimers, StateError, StateRead, Stop, TimeMs, limits};
 
 /// Returns the exclusive upper bound of the index keys of timers that are due at `now`.
 fn due_bound(now: TimeMs) -> Vec<u8> {
@@ -75,16 +42,6 @@ pub(super) fn due_of_applications(state: &dyn StateRead, now: TimeMs) -> Result<
         true
     })?;
     Ok(found)
-}
-
-/// Returns the time of the earliest pending timer.
-pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateError> {
-    let mut next = None;
-    state.scan(TIMER_TABLE, &[BY_TIME], None, false, &mut |key, _| {
-        next = IndexKey::parse(key).map(|timer| timer.at);
-        false
-    })?;
-    Ok(next)
 }
 
 impl Machine {

@@ -12,9 +12,9 @@
 
 use bytes::Bytes;
 
-use super::{Due, IndexKey, due_bound};
+use super::due_bound;
 use crate::log::codec::Codec;
-use crate::tables::timers::{TIMER_TABLE, by_time};
+use crate::tables::model::timers::{Due, IndexKey, TIMER_TABLE, by_time};
 use crate::{StateError, StateRead, TimeMs, limits, record};
 
 /// The key of the [`Rotation`] in the timer table.
@@ -190,7 +190,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::tables::timers::due_key;
+    use crate::tables::model::timers::due_key;
     use crate::tables::timers::queue::due;
     use crate::{Row, Shape, TableId};
 

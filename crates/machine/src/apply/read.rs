@@ -1,0 +1,184 @@
+//! Gets, scans and application queries, as of the applied index.
+
+use crate::command::context::{CommandContext, Tables};
+use crate::command::run::trap_failure;
+use crate::{
+    Applications, Call, CallError, CallOutcome, Context, EXPIRY, Machine, Misuse, Read, ReadError, ReadValue,
+    StateRead, TIMERS, TimeMs, limits,
+};
+
+impl Machine {
+    /// Serves a read. Documents are converted from their stored shape to the active version's shape.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read(
+        &self,
+        read: &Read,
+        state: &dyn StateRead,
+        applications: &mut dyn Applications,
+        converter: &mut dyn Applications,
+    ) -> Result<ReadValue, ReadError> {
+        let (value, _) = self.read_at(self.time(), read, state, applications, converter);
+        value
+    }
+
+    /// Serves a read like [`Machine::read`], and also hides the rows that expire between log time and `now`. The second
+    /// value is true if it hid such a row: the result is then not linearizable, because a command that is in flight may
+    /// still renew the row.
+    pub fn read_at(
+        &self,
+        now: TimeMs,
+        read: &Read,
+        state: &dyn StateRead,
+        applications: &mut dyn Applications,
+        converter: &mut dyn Applications,
+    ) -> (Result<ReadValue, ReadError>, bool) {
+        if let Some(archived) = crate::apps::archive::serve_read(read, state) {
+            return (archived, false);
+        }
+        let (Read::Get { application, .. }
+        | Read::Scan { application, .. }
+        | Read::Usage { application }
+        | Read::Query { application, .. }
+        | Read::QueryWithRetainedTable { application, .. }) = read;
+        let restored = self.catalog.with_retained_table(read);
+        let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
+            return (Err(self.catalog.inactive_read_error(application)), false);
+        };
+        if let Read::Scan {
+            table,
+            start,
+            end: None,
+            limit,
+            reverse: false,
+            ..
+        } = read
+            && table == crate::FAILED_TIMERS
+        {
+            let failed = crate::tables::timers::list_failed(state, application, start, *limit);
+            return (failed.map_err(|error| read_misuse(error.into())), false);
+        }
+        let now = match read {
+            // Return the expiry time even if it has passed. The caller has just read the row, and if the row has
+            // expired since, the caller would interpret an empty result as "never expires".
+            Read::Get { table, .. } if table.starts_with(EXPIRY) => TimeMs(0),
+            Read::Get { .. }
+            | Read::Scan { .. }
+            | Read::Usage { .. }
+            | Read::Query { .. }
+            | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
+        };
+        let context = CommandContext::reading(&tables, state, converter, self.time(), self.applied());
+        let mut context = context.expiring_at(now);
+        let mut value = self.read_in(&mut context, application, read, applications);
+        if context.has_skipped_too_much() {
+            let reason = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
+            value = Err(ReadError::Unavailable(reason.to_owned()));
+        }
+        let is_ahead_of_log = context.is_ahead_of_log();
+        drop(context);
+        applications.end_entry();
+        converter.end_entry();
+        (value, is_ahead_of_log)
+    }
+
+    fn read_in(
+        &self,
+        context: &mut CommandContext<'_>,
+        application: &str,
+        read: &Read,
+        applications: &mut dyn Applications,
+    ) -> Result<ReadValue, ReadError> {
+        let tables = context.tables();
+        match read {
+            Read::Get { table, key, .. } => {
+                require(tables, application, table)?;
+                context.get(table, key).map(ReadValue::Document).map_err(read_misuse)
+            }
+            Read::Scan {
+                table,
+                start,
+                end,
+                limit,
+                reverse,
+                ..
+            } => {
+                require(tables, application, table)?;
+                scan(context, table, start, end.as_deref(), *limit, *reverse)
+            }
+            Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
+            Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
+                let manifest = &tables.version.manifest;
+                if !manifest.queries.contains(query) {
+                    return Err(ReadError::UnknownQuery {
+                        application: application.to_owned(),
+                        query: query.clone(),
+                    });
+                }
+                let call = Call::Query { query, payload };
+                match applications.call(manifest, &tables.version.code, call, context) {
+                    Ok(CallOutcome::Done(reply)) => Ok(ReadValue::Reply(reply)),
+                    Ok(CallOutcome::Refused(reason)) => Ok(ReadValue::Refused(reason)),
+                    Ok(CallOutcome::Trapped(trap)) => Err(match trap_failure(trap, true) {
+                        Ok(failure) => ReadError::Failed(failure),
+                        Err(stop) => ReadError::Unavailable(stop.reason().to_owned()),
+                    }),
+                    Err(CallError::NotReady(reason) | CallError::Engine(reason)) => Err(ReadError::Unavailable(reason)),
+                }
+            }
+        }
+    }
+}
+
+/// Checks that the active version has the table `name`, or the index if `name` has the form `TABLE/INDEX`.
+fn require(tables: &Tables<'_>, application: &str, name: &str) -> Result<(), ReadError> {
+    if name == TIMERS {
+        return Ok(());
+    }
+    // A row's expiry time is read under its table's name with this prefix.
+    let name = name.strip_prefix(EXPIRY).unwrap_or(name);
+    let (table, index) = match name.split_once('/') {
+        Some((table, index)) => (table, Some(index)),
+        None => (name, None),
+    };
+    if tables.version.manifest.table(table).is_none() {
+        let (application, table) = (application.to_owned(), table.to_owned());
+        return Err(ReadError::UnknownTable { application, table });
+    }
+    let declared = tables.contract().into_iter().flat_map(|contract| &contract.indexes);
+    let known: Vec<String> = declared
+        .filter(|spec| spec.table == table)
+        .map(|spec| spec.name.clone())
+        .collect();
+    match index.filter(|index| !known.iter().any(|known| known == index)) {
+        None => Ok(()),
+        Some(index) => Err(ReadError::UnknownIndex {
+            table: table.to_owned(),
+            index: index.to_owned(),
+            known,
+        }),
+    }
+}
+
+fn scan(
+    context: &mut CommandContext<'_>,
+    table: &str,
+    start: &[u8],
+    end: Option<&[u8]>,
+    limit: usize,
+    reverse: bool,
+) -> Result<ReadValue, ReadError> {
+    let limit = limit.min(limits::SCAN_ROWS_MAX);
+    let (pairs, more) = context
+        .scan_page(table, start, end, limit, reverse)
+        .map_err(read_misuse)?;
+    Ok(ReadValue::Pairs { pairs, more })
+}
+
+fn read_misuse(misuse: Misuse) -> ReadError {
+    match misuse {
+        Misuse::Failed(failure) => ReadError::Failed(failure),
+        Misuse::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
+    }
+}

@@ -1,0 +1,99 @@
+//! The in-memory state of groups and partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::group::Group;
+use crate::{Index, Offset, TimeMs, record};
+
+/// The precision of the upper bounds. A bound exceeds the true append time by at most the record's age divided by this
+/// value, or by the length of a new window.
+pub(crate) const PRECISION: u64 = 16;
+
+/// Upper bounds on the append times of one partition's records. Records appended below level 3 have none.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AppendTimes {
+    /// Invariant: `start` and `until` both increase from each window to the next.
+    pub(crate) windows: Vec<Window>,
+}
+record!(AppendTimes { windows });
+
+/// The records from `start` up to the next window. They were appended after the previous window's `until`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Window {
+    start: Offset,
+    /// None of the records was appended after this log time.
+    pub(crate) until: TimeMs,
+}
+record!(Window { start, until });
+
+impl AppendTimes {
+    /// Returns the first offset that may have been appended at or after `time`, or `None` if all records are older.
+    #[must_use]
+    pub fn first_since(&self, time: TimeMs) -> Option<Offset> {
+        let older = self.windows.partition_point(|window| window.until < time);
+        self.windows.get(older).map(|window| window.start)
+    }
+
+    /// Returns the bounds with a new window for the records from `base` on. Windows before `partition_start` are
+    /// dropped.
+    pub(crate) fn with_window(
+        &self,
+        base: Offset,
+        now: TimeMs,
+        length_ms: u64,
+        partition_start: Offset,
+    ) -> AppendTimes {
+        let trimmed = self.windows.partition_point(|window| window.start <= partition_start);
+        let mut windows: Vec<Window> = Vec::with_capacity(self.windows.len() + 1);
+        for window in &self.windows[trimmed.saturating_sub(1)..] {
+            let tolerance_ms = now.0.saturating_sub(window.until.0) / PRECISION;
+            match windows.as_mut_slice() {
+                [.., before, last] if window.until.0.saturating_sub(before.until.0) <= tolerance_ms => {
+                    last.until = window.until;
+                }
+                _ => windows.push(*window),
+            }
+        }
+        let until = TimeMs(now.0.saturating_add(length_ms));
+        windows.push(Window { start: base, until });
+        AppendTimes { windows }
+    }
+}
+
+/// The offset range, size and compaction progress of a compacted partition.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Extent {
+    /// The name and id of the partition's topic.
+    pub(crate) topic: (String, Index),
+    /// The first offset that may be read.
+    pub start: Offset,
+    /// The offset that the next record will have.
+    pub end: Offset,
+    /// The total size of all keys, values and headers in bytes.
+    pub bytes: u64,
+    /// The oldest record, and the time from which its retention counts.
+    pub(crate) oldest: Option<(Offset, TimeMs)>,
+    /// The first record that has not been compacted, and its append time.
+    pub(crate) dirty: Option<(Offset, TimeMs)>,
+}
+record!(Extent {
+    topic,
+    start,
+    end,
+    bytes,
+    oldest,
+    dirty
+});
+
+/// The frequently read Kafka state as of one index. Clones share the data.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct State {
+    /// The consumer groups, by name.
+    pub groups: Arc<BTreeMap<String, Arc<Group>>>,
+    /// The compacted partitions that have been written to, by stream.
+    pub extents: Arc<BTreeMap<String, Extent>>,
+    /// The append times of the uncompacted partitions of plain topics, by stream.
+    pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
+    pub(crate) expiry_next: Option<TimeMs>,
+}

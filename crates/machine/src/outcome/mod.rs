@@ -1,0 +1,6 @@
+//! The results of commands and of control entries.
+
+pub(crate) mod decision;
+pub(crate) mod excerpt;
+pub mod failure;
+pub(crate) mod reply;

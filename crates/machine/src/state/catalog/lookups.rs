@@ -1,0 +1,145 @@
+//! The lookups of versions, tables and permissions that every command needs.
+
+use super::{ApplicationVersion, Catalog};
+use crate::security::model::access::ABOUT;
+use crate::{
+    Action, Caller, Contract, DOCUMENTS, Feature, Right, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM, TableId,
+    Version,
+};
+
+impl Catalog {
+    /// Returns the contract of an application version, if it has one.
+    #[must_use]
+    pub fn contract(&self, application: &str, version: Version) -> Option<&Contract> {
+        self.contracts.get(application)?.get(&version)
+    }
+
+    /// Returns the version of [`TRANSFORM`] that runs a contract's programs.
+    #[must_use]
+    pub fn transform_of(&self, contract: &Contract) -> Option<&ApplicationVersion> {
+        self.applications.get(TRANSFORM)?.versions.get(&contract.transform?)
+    }
+
+    /// Returns whether a version is retired.
+    #[must_use]
+    pub fn is_retired(&self, name: &str, version: Version) -> bool {
+        self.retired
+            .get(name)
+            .is_some_and(|versions| versions.contains(&version))
+    }
+
+    /// Returns the application's versions that have been active and are not retired, in ascending order. Apply may call
+    /// any of them.
+    pub(crate) fn retained_versions(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
+        let gone = self.retired.get(name);
+        let is_gone = move |number: Version| gone.is_some_and(|versions| versions.contains(&number));
+        let application = self.applications.get(name).into_iter();
+        application
+            .flat_map(|application| application.versions.values().map(move |version| (application, version)))
+            .filter(move |(application, version)| {
+                let number = version.manifest.version;
+                !is_gone(number) && application.was_ever_active(number)
+            })
+            .map(|(_, version)| version)
+    }
+
+    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
+    ///
+    /// `reader` itself is preferred, because another version may have been reverted for converting rows incorrectly.
+    /// Next comes `candidate`, and then the newest retained version. Only retained versions are known to be prepared on
+    /// every node, and only the newer of two versions can know the older one's shape.
+    pub(crate) fn converter<'a>(
+        &'a self,
+        reader: &'a ApplicationVersion,
+        candidate: Option<&'a ApplicationVersion>,
+        table: &str,
+        from: Shape,
+        to: Shape,
+    ) -> Option<&'a ApplicationVersion> {
+        let retained = self.retained_versions(&reader.manifest.application).rev();
+        std::iter::once(reader)
+            .chain(candidate)
+            .chain(retained)
+            .find(|version| {
+                version.manifest.table(table).is_some_and(|spec| {
+                    (spec.shape == from && spec.converts.contains(&to))
+                        || (spec.shape == to && spec.converts.contains(&from))
+                })
+            })
+    }
+
+    /// Returns the id of a retained table.
+    #[must_use]
+    pub fn retained_table(&self, application: &str, table: &str) -> Option<TableId> {
+        self.retained_tables.get(application)?.get(table).copied()
+    }
+
+    /// Returns whether the caller may perform the action now.
+    #[must_use]
+    pub fn allows(&self, caller: Option<&Caller>, action: &Action<'_>) -> bool {
+        self.cluster.access.allows(caller, action)
+    }
+
+    /// Returns whether `application` is the built-in documents application, which need not be installed yet.
+    #[must_use]
+    pub fn is_builtin_documents(&self, application: &str) -> bool {
+        let is_builtin = |version: &crate::ApplicationVersion| version.manifest.about == ABOUT;
+        application == DOCUMENTS && self.active_version(DOCUMENTS).is_none_or(is_builtin)
+    }
+
+    /// Returns whether a reply to `caller` must not name the rows of a table, because it is a collection that the
+    /// caller may not read.
+    pub(crate) fn hides_documents(&self, caller: Option<&Caller>, application: &str, table: &str) -> bool {
+        self.has(Feature::CollectionGrants)
+            && self.is_builtin_documents(application)
+            && !self.allows(caller, &Action::within(Right::Read, application, table))
+    }
+
+    /// Returns the version whose queries move rows between tables, in either direction.
+    pub(crate) fn moved_by(&self, name: &str) -> Option<&ApplicationVersion> {
+        let to = self.moving(name)?.to;
+        self.applications.get(name)?.versions.get(&to)
+    }
+
+    /// Returns the upcoming version whose `migrate` converts documents for an index backfill. Any command that writes
+    /// may call it before the switch. Returns `None` if the indexes use the active version's shapes.
+    pub(crate) fn filled_for(&self, name: &str) -> Option<&ApplicationVersion> {
+        let indexes = self.indexes.get(name)?;
+        let active = self.active_version(name);
+        let is_new = |index: &&StoredIndex| {
+            let table = active.and_then(|version| version.manifest.table(&index.spec.table));
+            table.is_none_or(|table| table.shape != index.shape)
+        };
+        let change = indexes
+            .stored
+            .values()
+            .filter(is_new)
+            .find_map(|index| index.pending_change)?;
+        let application = self.applications.get(name)?;
+        application.versions.get(&self.upgrade(change)?.to)
+    }
+
+    /// Returns the tables that store an application's current and dropped indexes.
+    pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
+        let indexes = self.indexes.get(name).into_iter();
+        indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped).copied())
+    }
+
+    /// Returns the moves of an application's running change, before its switch or while it can be reverted.
+    #[must_use]
+    pub fn moving(&self, application: &str) -> Option<&RunningMoves> {
+        self.moves.get(application)?.running.as_ref()
+    }
+
+    /// Resolves a table name for the active version, the version that a revert would restore, or the upcoming version.
+    pub(crate) fn table_of(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
+        let running = self.running_change(application);
+        let other = running.and_then(|(_, change, upgrade)| match change.stage {
+            Stage::Switched if upgrade.from == Some(version) => upgrade.tables_before.get(table).copied(),
+            Stage::Preparing | Stage::Ready if upgrade.to == version => self.moving(application)?.target(table),
+            _ => None,
+        });
+        let now = || self.applications.get(application)?.tables.get(table).copied();
+        other.or_else(now).or_else(|| self.retained_table(application, table))
+    }
+}

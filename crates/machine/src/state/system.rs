@@ -1,0 +1,81 @@
+//! The reserved tables, and the rows of the system table.
+
+use bytes::Bytes;
+
+use crate::log::codec::Codec;
+use crate::{Row, Shape, StateError, StateRead, StateTxn, TableId};
+
+/// The table of the state machine's own rows.
+pub const SYSTEM_TABLE: TableId = TableId(0);
+/// The table of module chunks.
+pub(crate) const MODULE_TABLE: TableId = TableId(1);
+/// The staging table for the client state that is transferred in a takeover. It is used until this cluster starts to
+/// serve.
+pub(crate) const CLIENT_STATE_TABLE: TableId = TableId(4);
+/// The table of Kafka producers, groups and compacted partitions.
+pub(crate) const KAFKA_TABLE: TableId = TableId(5);
+/// The table of the archived versions of all applications.
+pub(crate) const ARCHIVE_TABLE: TableId = TableId(15);
+/// The table that is reserved for node-local rows. The state machine never reads it.
+pub const NODE_TABLE: TableId = TableId(2);
+/// The lowest id of an application table.
+pub(crate) const TABLE_FIRST: TableId = TableId(16);
+/// The key prefix of sessions in the system table. The big-endian session id follows.
+pub(crate) const SESSION_PREFIX: &[u8] = b"session/";
+/// The key prefix of consumers in the system table. The stream, a slash and the consumer's name follow.
+pub(crate) const CONSUMER_PREFIX: &[u8] = b"consumer/";
+/// The key prefix of command counts in the system table. The application, command and version follow, separated by
+/// slashes.
+pub(crate) const USAGE_PREFIX: &[u8] = b"usage/";
+/// The key of the row that stores the start offsets of trimmed streams.
+pub(crate) const STARTS_KEY: &[u8] = b"starts";
+pub(crate) const COMPARISON_KEY: &[u8] = b"comparison";
+pub(crate) const CATALOG_KEY: &[u8] = b"catalog";
+pub(crate) const POSITION_KEY: &[u8] = b"position";
+
+pub(crate) fn put_system(txn: &mut dyn StateTxn, key: &[u8], bytes: Vec<u8>) {
+    txn.put(
+        SYSTEM_TABLE,
+        key,
+        Row {
+            shape: Shape(0),
+            document: Bytes::from(bytes),
+        },
+    );
+}
+
+pub(crate) fn system_row<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
+    match rows.get(SYSTEM_TABLE, key)? {
+        Some(row) => decode(key, &row.document).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Returns the system rows under `prefix`, each with the number that follows the prefix in its key.
+pub(crate) fn system_rows<T: Codec>(rows: &dyn StateRead, prefix: &[u8]) -> Result<Vec<(u64, T)>, StateError> {
+    let mut found = Vec::new();
+    let mut failed = None;
+    rows.scan(SYSTEM_TABLE, prefix, None, false, &mut |key, row| {
+        let Some(number) = key.strip_prefix(prefix).and_then(|rest| rest.try_into().ok()) else {
+            return false;
+        };
+        match decode(key, &row.document) {
+            Ok(value) => found.push((u64::from_be_bytes(number), value)),
+            Err(error) => failed = Some(error),
+        }
+        failed.is_none()
+    })?;
+    match failed {
+        Some(error) => Err(error),
+        None => Ok(found),
+    }
+}
+
+pub(crate) fn decode<T: Codec>(key: &[u8], bytes: &[u8]) -> Result<T, StateError> {
+    T::from_bytes(bytes).map_err(|error| {
+        StateError::Damaged(format!(
+            "system row {:?} cannot be decoded: {error}",
+            String::from_utf8_lossy(key)
+        ))
+    })
+}

@@ -1,0 +1,7 @@
+//! The stored types and row encodings of indexes, table migrations, feeds and timers.
+
+pub(crate) mod feeds;
+pub(crate) mod indexes;
+pub(crate) mod json;
+pub(crate) mod moves;
+pub(crate) mod timers;
