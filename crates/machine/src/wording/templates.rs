@@ -11,7 +11,7 @@
 ///
 /// A frozen message that is already clear has no entry.
 pub(super) const TEMPLATES: &[(&str, &str)] = &[
-    // Command failures (`apply/failure/words.rs`)
+    // Command failures (`outcome/failure/words.rs`)
     (
         "{application} version {version} takes no command {command:text}: it takes {accepted:text}",
         "{application} version {version} has no command {command}: its commands are {accepted}",
@@ -199,7 +199,7 @@ pub(super) const TEMPLATES: &[(&str, &str)] = &[
         "it is another one after the way to shape {shape} and back: {before:text} and then {after:text}",
         "it changes when it is converted to shape {shape} and back: {before} becomes {after}",
     ),
-    // Change history (`change/history.rs`)
+    // Change history (`change/model/history.rs`)
     (
         "planned: {application} from version {from} to version {to}, {breaks:message}",
         "planned: {application} from version {from} to version {to}, {breaks}",

@@ -3,7 +3,7 @@
 //! A version declares its indexes. Each index is stored in its own table, which only the host writes. The table has two
 //! entries for each row: one keyed by the indexed values, for scans, and one keyed by the row's key, so that the first
 //! can be removed without reading the old document. The command that writes a row also updates its indexes
-//! ([`crate::apply`]). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
+//! (`command::context`). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
 //! active version keeps serving.
 
 mod backfill;
