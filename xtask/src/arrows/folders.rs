@@ -1,4 +1,6 @@
-//! Checks that the top-level modules of a crate depend on each other in one direction, as `xtask/folders.toml` orders them.
+//! Checks that the modules of a crate depend on each other in one direction, as `xtask/folders.toml` orders them.
+//!
+//! A module is named by its path below `src`, such as `apps/model`. The crate root is the empty string.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,9 +12,9 @@ use crate::repository;
 use crate::source::{self, Source};
 
 const RULES: &str = "xtask/folders.toml";
-
-/// Pairs of a file, relative to the crate's `src`, and a top-level module that it uses.
-type Imports = BTreeSet<(String, String)>;
+/// The longest chain of re-exports that is followed. Imports can appear to form a cycle, because those of an inline
+/// module count as those of its file.
+const HOPS_MAX: usize = 8;
 
 /// Returns every import of a later module.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
@@ -21,104 +23,147 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut problems = Vec::new();
     for (name, rule) in &rules {
         let directory = format!("crates/{name}/src/");
-        let exports = exports(&repository::read(root, &format!("{directory}lib.rs"))?);
-        let mut imports = Imports::new();
+        let mut modules = Modules::default();
         for path in files.iter().filter(|path| path.ends_with(".rs") && !is_test(path)) {
-            let file = path.strip_prefix(&directory);
-            if let Some(file) = file.filter(|file| !["lib.rs", "main.rs"].contains(file)) {
-                let modules = used_modules(file, &repository::read(root, path)?, &exports);
-                imports.extend(modules.into_iter().map(|module| (file.to_owned(), module)));
+            if let Some(file) = path.strip_prefix(&directory).filter(|file| *file != "main.rs") {
+                modules.add(file, &repository::read(root, path)?);
             }
         }
-        let exempt = strings(rule.get("exempt"));
-        imports.retain(|(file, used)| !exempt.contains(&module_of(file)) && !exempt.contains(&used.as_str()));
-        let order = strings(rule.get("order"));
-        let found = violations(&order, &imports);
+        let order = rule.get("order").and_then(toml::Value::as_array).into_iter().flatten();
+        let order: Vec<&str> = order.filter_map(toml::Value::as_str).collect();
+        let found = modules.violations(&order);
         problems.extend(found.into_iter().map(|problem| format!("{directory}{problem}")));
     }
     Ok(problems)
 }
 
-fn strings(list: Option<&toml::Value>) -> Vec<&str> {
-    let items = list.and_then(toml::Value::as_array).into_iter().flatten();
-    items.filter_map(toml::Value::as_str).collect()
+/// The paths that a file names outside its tests.
+struct Module {
+    file: String,
+    imports: Vec<String>,
+    /// The paths with several segments that appear anywhere in the code.
+    qualified: Vec<String>,
 }
 
-fn violations(order: &[&str], imports: &Imports) -> BTreeSet<String> {
-    let rank = |module: &str| order.iter().position(|name| *name == module);
-    let mut problems = BTreeSet::new();
-    for (file, used) in imports {
-        let module = module_of(file);
-        if rank(module).is_none() {
-            problems.insert(format!("{module}: is missing from the order in {RULES}"));
-        } else if rank(used) > rank(module) {
-            problems.insert(format!("{file}: uses {used}, which {RULES} lists after {module}"));
-        }
+#[derive(Default)]
+struct Modules(BTreeMap<String, Module>);
+
+impl Modules {
+    fn add(&mut self, file: &str, text: &str) {
+        let source = Source::parse(text);
+        let code = source.whole().split("mod tests {").next().unwrap_or_default();
+        let code = code.replace("::<", "<").replace("pub(in crate::", "pub(");
+        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+        let qualified = words.filter(|word| word.contains("::") && !word.ends_with(':'));
+        let module = Module {
+            file: file.to_owned(),
+            imports: source::uses(&code).into_iter().map(|(_, path)| path).collect(),
+            qualified: qualified.map(str::to_owned).collect(),
+        };
+        let name = match file {
+            "lib.rs" => "",
+            _ => file.trim_end_matches("/mod.rs").trim_end_matches(".rs"),
+        };
+        self.0.insert(name.to_owned(), module);
     }
-    problems
+
+    /// Returns the module that defines `path`, as written in the module `from`, by following imports and re-exports.
+    /// A name that is not found, such as another crate, belongs to the module in which it was looked up.
+    fn resolve(&self, from: &str, path: &str, hops: usize) -> String {
+        let mut module = from.to_owned();
+        for name in path.split("::") {
+            let child = format!("{module}/{name}").trim_start_matches('/').to_owned();
+            match name {
+                "crate" => module.clear(),
+                "self" => {}
+                "super" => module.truncate(module.rfind('/').unwrap_or(0)),
+                _ if self.0.contains_key(&child) => module = child,
+                _ => {
+                    let Some(import) = self.import_of(&module, name).filter(|_| hops < HOPS_MAX) else {
+                        break;
+                    };
+                    module = self.resolve(&module, import, hops + 1);
+                    if module.rsplit('/').next() != Some(name) {
+                        break; // The name is an item, so the remaining segments are its members.
+                    }
+                }
+            }
+        }
+        module
+    }
+
+    /// Returns the path by which `module` imports `name`.
+    fn import_of(&self, module: &str, name: &str) -> Option<&str> {
+        let mut imports = self.0.get(module)?.imports.iter().map(String::as_str);
+        imports.find(|path| path.rsplit("::").next() == Some(name))
+    }
+
+    fn violations(&self, order: &[&str]) -> BTreeSet<String> {
+        let mut problems = BTreeSet::new();
+        for (name, module) in self.0.iter().filter(|(name, _)| !name.is_empty()) {
+            let file = &module.file;
+            let Some((rank, layer)) = layer_of(order, name) else {
+                problems.insert(format!("{file}: is missing from the order in {RULES}"));
+                continue;
+            };
+            for path in module.imports.iter().chain(&module.qualified) {
+                let used = self.resolve(name, path, 0);
+                if layer_of(order, &used).is_some_and(|(used_rank, _)| used_rank > rank) {
+                    problems.insert(format!("{file}: uses {used}, which {RULES} lists after {layer}"));
+                }
+            }
+        }
+        problems
+    }
 }
 
-fn module_of(file: &str) -> &str {
-    file.split(['/', '.']).next().unwrap_or(file)
-}
-
-/// Maps each name that `lib.rs` imports to the top-level module that defines it.
-fn exports(lib: &str) -> BTreeMap<String, String> {
-    let paths = source::uses(Source::parse(lib).whole());
-    let export = |(_, path): (usize, String)| {
-        let (module, rest) = path.trim_start_matches("self::").split_once("::")?;
-        Some((rest.rsplit("::").next()?.to_owned(), module.to_owned()))
-    };
-    paths.into_iter().filter_map(export).collect()
-}
-
-/// Returns the top-level modules that a file names outside its tests, directly or through the crate root.
-fn used_modules(file: &str, text: &str, exports: &BTreeMap<String, String>) -> BTreeSet<String> {
-    let source = Source::parse(text);
-    let code = source.whole().split("mod tests {").next().unwrap_or_default();
-    let depth = file.trim_end_matches("/mod.rs").split('/').count();
-    let roots = ["crate::".to_owned(), "super::".repeat(depth)];
-    let inline = ["crate", "super"].map(|word| source::words(code, word)).concat();
-    let imported = source::uses(code);
-    let paths = imported.iter().map(|(_, path)| path.as_str());
-    let module = |path: &str| {
-        let rest = roots.iter().find_map(|root| path.strip_prefix(root))?;
-        let name = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()?;
-        Some(exports.get(name).map_or(name, String::as_str).to_owned())
-    };
-    paths
-        .chain(inline.iter().map(|&start| &code[start..]))
-        .filter_map(module)
-        .collect()
+/// Returns the longest entry of `order` that contains `module`, with its position.
+fn layer_of<'a>(order: &[&'a str], module: &str) -> Option<(usize, &'a str)> {
+    let layers = order.iter().copied().enumerate();
+    layers
+        .filter(|(_, layer)| Path::new(module).starts_with(layer))
+        .max_by_key(|(_, layer)| layer.len())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn imports(pairs: &[(&str, &str)]) -> Imports {
-        pairs
-            .iter()
-            .map(|&(file, used)| (file.to_owned(), used.to_owned()))
-            .collect()
+    fn problems(file: &str, text: &str) -> usize {
+        let mut modules = Modules::default();
+        modules.add("lib.rs", "pub use apps::{Contract, Preview};");
+        modules.add("apps/mod.rs", "pub use model::Contract; pub use plan::Preview;");
+        for empty in ["apps/model.rs", "apps/plan.rs", "log/mod.rs", "log/entry.rs"] {
+            modules.add(empty, "");
+        }
+        modules.add(file, text);
+        modules.violations(&["log", "apps/model", "log/entry", "apps"]).len()
     }
 
     #[test]
-    fn paths_resolve_to_top_level_modules() {
-        let exports = exports("pub use state::catalog::Catalog;");
-        let text = "use crate::{Catalog, log::Entry};\nuse super::sibling;\nfn f() { super::super::apps::plan() }";
-        let used = used_modules("tables/moves.rs", text, &exports);
+    fn longest_prefix_decides_the_layer() {
+        assert_eq!(problems("log/entry.rs", "use crate::apps::model::Contract;"), 0);
+        assert_eq!(problems("log/codec.rs", "use crate::apps::model::Contract;"), 1);
+        assert_eq!(problems("apps/model.rs", "use super::plan::Preview;"), 1);
+    }
+
+    #[test]
+    fn reexported_name_resolves_to_its_definition() {
+        assert_eq!(problems("log/entry.rs", "use crate::Contract; use anyhow::anyhow;"), 0);
+        assert_eq!(problems("log/entry.rs", "use crate::{Contract, Preview};"), 1);
+    }
+
+    #[test]
+    fn qualified_path_counts_as_an_import() {
+        assert_eq!(problems("log/entry.rs", "fn f() { super::super::apps::run() }"), 1);
         assert_eq!(
-            used.iter().filter(|name| !name.is_empty()).collect::<Vec<_>>(),
-            ["apps", "log", "state"]
+            problems("apps/model.rs", "use crate::log; type T = log::entry::Entry;"),
+            1
         );
     }
 
     #[test]
-    fn upward_import_and_unlisted_module_are_reported() {
-        let count = |pairs| violations(&["log", "tables", "apps"], &imports(pairs)).len();
-        assert_eq!(count(&[("apps/plan.rs", "log"), ("apps/plan.rs", "tables")]), 0);
-        assert_eq!(count(&[("log/entry.rs", "apps")]), 1);
-        assert_eq!(count(&[("new.rs", "log")]), 1);
+    fn unlisted_module_is_reported() {
+        assert_eq!(problems("logger.rs", ""), 1);
     }
 }

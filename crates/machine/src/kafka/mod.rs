@@ -9,7 +9,7 @@ mod commands;
 mod compacted;
 mod config;
 mod groups;
-mod model;
+pub(crate) mod model;
 mod produce;
 mod producers;
 mod rows;

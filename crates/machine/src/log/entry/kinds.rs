@@ -5,12 +5,13 @@ use super::{
     ProceedWithout, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
     Request, RequestsBy, RunTimers, TrimStreams,
 };
+use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeSetting, ControlConversion, ControlMigration, ConvertRows,
     DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow,
     PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion,
-    SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport, kafka,
+    SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport,
 };
 
 /// A property of an entry kind.
@@ -197,11 +198,11 @@ kinds! {
     /// Plans a change of the connection security settings.
     51 PlanSecurity(body: PlanSecurity) [Since(Feature::Access)];
     /// A batch of requests from Kafka clients.
-    52 Kafka(body: Vec<kafka::Request>) [Clients, Since(Feature::Topics)];
+    52 Kafka(body: Vec<operation::Request>) [Clients, Since(Feature::Topics)];
     /// Creates, changes or deletes a plain topic.
-    53 ChangeTopic(body: kafka::ChangeTopic) [MayUseReserve, Since(Feature::Topics)];
+    53 ChangeTopic(body: topic::ChangeTopic) [MayUseReserve, Since(Feature::Topics)];
     /// Compacts a topic, or removes expired Kafka state.
-    54 CleanTopics(body: kafka::Cleaning) [MayUseReserve, Since(Feature::Topics)];
+    54 CleanTopics(body: operation::Cleaning) [MayUseReserve, Since(Feature::Topics)];
     /// Retries or cancels failed timers.
     55 ResolveTimers(body: ResolveTimers) [Since(Feature::FailedTimers)];
 }
