@@ -64,12 +64,6 @@ impl From<SubmitError> for ApiError {
     }
 }
 
-impl From<ReadError> for ApiError {
-    fn from(error: ReadError) -> Self {
-        from_read_error(&error)
-    }
-}
-
 /// Converts the failure to submit a request or control entry. The router adds the leader's address.
 fn from_submit_error(error: &SubmitError) -> ApiError {
     match error {
@@ -105,70 +99,71 @@ pub(crate) fn wrong_value() -> ApiError {
     )
 }
 
-/// Converts the failure of a read.
-fn from_read_error(error: &ReadError) -> ApiError {
-    match error {
-        ReadError::UnknownApplication(_) => ApiError::new(
-            Code::UnknownApplication,
-            format!("{error}: `GET /v1/apps` lists the installed applications"),
-        ),
-        ReadError::ApplicationRemoved { .. } => ApiError::new(Code::UnknownApplication, error.to_string()),
-        ReadError::UnknownTable { application, .. } => ApiError::new(
-            Code::UnknownTable,
-            format!("{error}: `GET /v1/apps/{application}` lists its tables"),
-        ),
-        ReadError::UnknownIndex { .. } => ApiError::new(Code::UnknownIndex, error.to_string()),
-        ReadError::UnknownQuery { application, .. } => ApiError::new(
-            Code::UnknownQuery,
-            format!("{error}: `GET /v1/apps/{application}` lists its queries"),
-        ),
-        ReadError::UnknownStream(_) | ReadError::Partition(_) => ApiError::new(
-            Code::UnknownStream,
-            format!("{error}: a stream is named APPLICATION.NAME, and `GET /v1/apps` lists them"),
-        ),
-        ReadError::Damaged(_) => ApiError::new(
-            Code::DiskDamaged,
-            format!("{error}; the node stops serving, and repairs damaged state or streams automatically"),
-        ),
-        ReadError::UnknownSnapshot(reason) => ApiError::new(
-            Code::UnknownSnapshot,
-            format!("{reason}; `POST /v1/snapshots` creates a snapshot and lists its files"),
-        ),
-        ReadError::CopyInProgress(reason) => ApiError::new(
-            Code::CopyUnderWay,
-            format!("{reason}: wait until that copy has finished, or copy from another member"),
-        ),
-        ReadError::UnknownCopy => ApiError::new(
-            Code::UnknownCopy,
-            format!("{error}; it has ended or was never started: `POST /v1/copies` starts a copy"),
-        ),
-        ReadError::EntriesPurged { .. } => ApiError::new(
-            Code::EntriesPurged,
-            format!("{error}: start again from a newer snapshot; `POST /v1/copies` lists the snapshots"),
-        ),
-        ReadError::EventVersionUnserved { .. } => ApiError::new(Code::EventVersionUnserved, error.to_string()),
-        ReadError::FeedOff { .. } => ApiError::new(
-            Code::FeedOff,
-            format!("{error}: send `PUT` to this path to enable the feed, which then records all later changes"),
-        ),
-        ReadError::ChangesTrimmed { .. } => ApiError::new(
-            Code::ChangesGone,
-            format!("{error}: start again without `from` and `cursor` to receive the current rows"),
-        ),
-        ReadError::EventsTrimmed { start, .. } => ApiError::new(
-            Code::EventsTrimmed,
-            format!(
-                "{error}, and cannot be recovered: read from offset {start}, or omit `from` to start at the oldest \
-                 retained event"
+impl From<ReadError> for ApiError {
+    fn from(error: ReadError) -> Self {
+        match &error {
+            ReadError::UnknownApplication(_) => ApiError::new(
+                Code::UnknownApplication,
+                format!("{error}: `GET /v1/apps` lists the installed applications"),
             ),
-        )
-        .with_first_offset(*start),
-        ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
-        ReadError::Unconfirmed(_) => ApiError::new(
-            Code::ReadUnconfirmed,
-            format!("{error}; retry after a delay, or use consistency=stale to read this node's local state"),
-        ),
-        ReadError::Unavailable(_) => ApiError::new(Code::Unavailable, format!("{error}; retry on another node")),
+            ReadError::ApplicationRemoved { .. } => ApiError::new(Code::UnknownApplication, error.to_string()),
+            ReadError::UnknownTable { application, .. } => ApiError::new(
+                Code::UnknownTable,
+                format!("{error}: `GET /v1/apps/{application}` lists its tables"),
+            ),
+            ReadError::UnknownIndex { .. } => ApiError::new(Code::UnknownIndex, error.to_string()),
+            ReadError::UnknownQuery { application, .. } => ApiError::new(
+                Code::UnknownQuery,
+                format!("{error}: `GET /v1/apps/{application}` lists its queries"),
+            ),
+            ReadError::UnknownStream(_) | ReadError::Partition(_) => ApiError::new(
+                Code::UnknownStream,
+                format!("{error}: a stream is named APPLICATION.NAME, and `GET /v1/apps` lists them"),
+            ),
+            ReadError::Damaged(_) => ApiError::new(
+                Code::DiskDamaged,
+                format!("{error}; the node stops serving, and repairs damaged state or streams automatically"),
+            ),
+            ReadError::UnknownSnapshot(reason) => ApiError::new(
+                Code::UnknownSnapshot,
+                format!("{reason}; `POST /v1/snapshots` creates a snapshot and lists its files"),
+            ),
+            ReadError::CopyInProgress(reason) => ApiError::new(
+                Code::CopyUnderWay,
+                format!("{reason}: wait until that copy has finished, or copy from another member"),
+            ),
+            ReadError::UnknownCopy => ApiError::new(
+                Code::UnknownCopy,
+                format!("{error}; it has ended or was never started: `POST /v1/copies` starts a copy"),
+            ),
+            ReadError::EntriesPurged { .. } => ApiError::new(
+                Code::EntriesPurged,
+                format!("{error}: start again from a newer snapshot; `POST /v1/copies` lists the snapshots"),
+            ),
+            ReadError::EventVersionUnserved { .. } => ApiError::new(Code::EventVersionUnserved, error.to_string()),
+            ReadError::FeedOff { .. } => ApiError::new(
+                Code::FeedOff,
+                format!("{error}: send `PUT` to this path to enable the feed, which then records all later changes"),
+            ),
+            ReadError::ChangesTrimmed { .. } => ApiError::new(
+                Code::ChangesGone,
+                format!("{error}: start again without `from` and `cursor` to receive the current rows"),
+            ),
+            ReadError::EventsTrimmed { start, .. } => ApiError::new(
+                Code::EventsTrimmed,
+                format!(
+                    "{error}, and cannot be recovered: read from offset {start}, or omit `from` to start at the oldest \
+                     retained event"
+                ),
+            )
+            .with_first_offset(*start),
+            ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
+            ReadError::Unconfirmed(_) => ApiError::new(
+                Code::ReadUnconfirmed,
+                format!("{error}; retry after a delay, or use consistency=stale to read this node's local state"),
+            ),
+            ReadError::Unavailable(_) => ApiError::new(Code::Unavailable, format!("{error}; retry on another node")),
+        }
     }
 }
 

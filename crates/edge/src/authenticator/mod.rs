@@ -179,12 +179,8 @@ impl Authenticator {
             // Authentication is optional, so allow the request and record the would-be denial. Anonymous clients are
             // sampled to limit the overhead.
             Verdict::Denied | Verdict::Revoked => {
-                if caller.is_some()
-                    || self
-                        .transport
-                        .rejections
-                        .is_due(client.host, permission.right, self.environment.clock.now())
-                {
+                let (rejections, clock) = (&self.transport.rejections, &self.environment.clock);
+                if caller.is_some() || rejections.is_due(client.host, permission.right, clock.now()) {
                     self.deny(client, permission, false);
                 }
                 Ok(())
@@ -245,14 +241,11 @@ impl Authenticator {
     /// Returns `permission_denied` otherwise.
     pub fn require_owner(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
         if is_owner(client.principal.caller.as_ref()) {
-            Ok(())
-        } else {
-            Err(ApiError::new(
-                Code::PermissionDenied,
-                "only a local user who can read a member's data directory may do this, so the request had no \
-                     effect: on that member's machine, run seachange access recover --data DIRECTORY",
-            ))
+            return Ok(());
         }
+        let detail = "only a local user who can read a member's data directory may do this, so the request had no \
+             effect: on that member's machine, run seachange access recover --data DIRECTORY";
+        Err(ApiError::new(Code::PermissionDenied, detail))
     }
 
     /// Records a denied permission and returns the error. `is_enforced` is whether the denial is enforced.
@@ -307,12 +300,9 @@ impl Authenticator {
         transport: &TransportInfo,
         token: Option<&str>,
     ) -> Result<AuthenticatedClient, ApiError> {
-        match token {
-            Some(token) => match relayed_caller(token) {
-                Some(encoded) => self.authenticate_relayed(transport, encoded, None),
-                None => self.authenticate(transport, Some(&format!("Bearer {token}"))),
-            },
-            None => self.authenticate(transport, None),
+        match token.and_then(relayed_caller) {
+            Some(encoded) => self.authenticate_relayed(transport, encoded, None),
+            None => self.authenticate(transport, token.map(|token| format!("Bearer {token}")).as_deref()),
         }
     }
 }
@@ -327,11 +317,6 @@ fn is_seachange_credential(authorization: &str) -> bool {
 pub(crate) fn bearer(authorization: &str) -> Option<&str> {
     let (scheme, token) = authorization.trim().split_once(' ')?;
     scheme.eq_ignore_ascii_case(BEARER).then_some(token)
-}
-
-/// Returns whether `token` is an encoded principal that a relay sent in place of a token.
-pub(crate) fn is_relayed(token: &str) -> bool {
-    token.starts_with(RELAYED_PREFIX)
 }
 
 /// Returns the encoded caller, if a relay has sent one in place of a token.

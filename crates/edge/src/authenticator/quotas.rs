@@ -125,10 +125,8 @@ impl Quotas {
                 begins
             });
             if begins > now + QUOTA_WAIT_MAX {
-                return Err(quota_exceeded(
-                    client,
-                    &format!("{rate} requests per second to this node"),
-                ));
+                let what = format!("{rate} requests per second to this node");
+                return Err(quota_exceeded(client, &what));
             }
             if begins > now {
                 self.environment.clock.sleep_until(begins).await;
@@ -155,10 +153,8 @@ impl Quotas {
                 }));
             }
             if self.environment.clock.now() >= until {
-                return Err(quota_exceeded(
-                    client,
-                    &format!("{allowed} in-flight bytes on this node"),
-                ));
+                let what = format!("{allowed} in-flight bytes on this node");
+                return Err(quota_exceeded(client, &what));
             }
             self.environment.sleep(QUOTA_POLL_INTERVAL).await;
         }

@@ -82,15 +82,7 @@ impl Rejections {
 
     /// Records rejected credentials.
     pub fn record_invalid_credentials(&self, from: SocketAddr, cause: &str, is_enforced: bool, now: TimeMs) {
-        self.record(
-            Attempt {
-                name: String::new(),
-                from: from.ip().to_canonical().to_string(),
-                reason: shortened(cause),
-                is_enforced,
-            },
-            now,
-        );
+        self.record("", &from.ip().to_canonical().to_string(), cause, is_enforced, now);
     }
 
     /// Records a missing permission.
@@ -101,22 +93,19 @@ impl Rejections {
         is_enforced: bool,
         now: TimeMs,
     ) {
-        let host = principal
-            .from
-            .rsplit_once(':')
-            .map_or(principal.from.as_str(), |(host, _)| host);
-        self.record(
-            Attempt {
-                name: principal.name().to_owned(),
-                from: host.to_owned(),
-                reason: shortened(&permission.to_string()),
-                is_enforced,
-            },
-            now,
-        );
+        let from = principal.from.as_str();
+        let host = from.rsplit_once(':').map_or(from, |(host, _)| host);
+        self.record(principal.name(), host, &permission.to_string(), is_enforced, now);
     }
 
-    fn record(&self, attempt: Attempt, now: TimeMs) {
+    fn record(&self, name: &str, from: &str, reason: &str, is_enforced: bool, now: TimeMs) {
+        let attempt = Attempt {
+            name: name.to_owned(),
+            from: from.to_owned(),
+            // Truncate the reason, because it can contain client-supplied data.
+            reason: reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned(),
+            is_enforced,
+        };
         let mut all = self.attempts.lock();
         if let Some(seen) = all.get_mut(&attempt) {
             seen.count += 1;
@@ -140,11 +129,6 @@ impl Rejections {
         listed.sort_by_key(|(_, seen)| std::cmp::Reverse(seen.last));
         listed
     }
-}
-
-/// Truncates a reason, because it can contain client-supplied data.
-fn shortened(reason: &str) -> String {
-    reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]

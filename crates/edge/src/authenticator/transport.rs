@@ -37,18 +37,6 @@ pub(crate) struct TransportInfo {
 }
 
 impl TransportInfo {
-    /// Returns the information for a plaintext connection from `peer`.
-    fn of(peer: SocketAddr) -> TransportInfo {
-        TransportInfo {
-            peer,
-            is_secure: false,
-            certificate: None,
-            proof: None,
-            quota_permit: Arc::default(),
-            unauthenticated_permit: Arc::default(),
-        }
-    }
-
     /// Releases the connection's permit in the limit of unauthenticated connections.
     pub fn mark_authenticated(&self) {
         self.unauthenticated_permit.lock().take();
@@ -126,15 +114,22 @@ impl TransportSecurity {
     /// Registers a new connection. Returns `None` if its host has too many unauthenticated connections, in which case
     /// the caller must close it.
     pub fn register_connection(&self, peer: SocketAddr, requires_credentials: bool) -> Option<TransportInfo> {
-        let transport = TransportInfo::of(peer);
+        let mut permit = None;
         if requires_credentials {
-            let Some(permit) = self.unauthenticated.take(peer.ip()) else {
+            permit = self.unauthenticated.take(peer.ip());
+            if permit.is_none() {
                 self.record_rejected_connection(peer, "its host has too many unauthenticated connections");
                 return None;
-            };
-            *transport.unauthenticated_permit.lock() = Some(permit);
+            }
         }
-        Some(transport)
+        Some(TransportInfo {
+            peer,
+            is_secure: false,
+            certificate: None,
+            proof: None,
+            quota_permit: Arc::default(),
+            unauthenticated_permit: Arc::new(Mutex::new(permit)),
+        })
     }
 
     pub fn tls(&self) -> Option<&Arc<TlsReloader>> {

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::handshake::FramedConnection;
 use super::pipe::Pipe;
-use crate::authenticator;
+use crate::authenticator::{relay_token, relayed_caller};
 use crate::routing::proxy::Upstream;
 use crate::server::error::{CONNECTION, ConnectionError};
 use crate::server::listener::Server;
@@ -41,8 +41,8 @@ impl FramedConnection {
         );
         // If the client has no token, send its principal in place of one. Otherwise the upstream node would attribute
         // its requests to this server's certificate. A principal that the client itself supplied is never forwarded.
-        let own = hello.token.take().filter(|token| !authenticator::is_relayed(&token.0));
-        hello.token = Some(own.unwrap_or_else(|| Secret(authenticator::relay_token(&client.principal))));
+        let own = hello.token.take().filter(|token| relayed_caller(&token.0).is_none());
+        hello.token = Some(own.unwrap_or_else(|| Secret(relay_token(&client.principal))));
         // The upstream node never sees the client's certificate, so it cannot notice that the certificate has expired.
         let expired = async {
             while server.security.require_valid_credentials(&client).is_ok() {

@@ -128,11 +128,8 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
     if entry.permission != ALLOW || entry.host.as_deref() != Some("*") {
         return Err("deny rules and host restrictions are not supported: use ALLOW and the host *");
     }
-    let to = match entry
-        .principal
-        .as_deref()
-        .and_then(|principal| principal.split_once(':'))
-    {
+    let principal = entry.principal.as_deref().unwrap_or_default();
+    let to = match principal.split_once(':') {
         Some(("User", "ANONYMOUS")) => Holder::from(ANONYMOUS),
         Some(("User", name)) if name != "*" => Holder::Principal { name: name.to_owned() },
         Some(("Group", name)) => Holder::Group { name: name.to_owned() },
@@ -180,27 +177,21 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
 }
 
 fn all_granted_acls(access: &Access) -> Vec<GrantedAcl> {
-    let provided = access
-        .assignments
-        .iter()
-        .flat_map(|(to, roles)| roles.iter().map(move |role| (to, role)));
-    let granted = provided.flat_map(|(to, role)| {
-        access
-            .role(role)
-            .cloned()
-            .into_iter()
-            .flatten()
-            .map(move |grant| (to, role, grant))
-    });
-    let existing = granted.flat_map(|(to, role, grant)| {
-        acls_of(to, &grant).into_iter().map(move |acl| GrantedAcl {
-            acl,
-            to: to.clone(),
-            role: role.clone(),
-            grant: grant.clone(),
-        })
-    });
-    existing.take(ELEMENTS_MAX).collect()
+    let mut granted = Vec::new();
+    for (to, roles) in &access.assignments {
+        for role in roles {
+            for grant in access.role(role).into_iter().flatten() {
+                for acl in acls_of(to, grant) {
+                    if granted.len() == ELEMENTS_MAX {
+                        return granted;
+                    }
+                    let (to, role, grant) = (to.clone(), role.clone(), grant.clone());
+                    granted.push(GrantedAcl { acl, to, role, grant });
+                }
+            }
+        }
+    }
+    granted
 }
 
 /// Returns the ACLs that represent `grant`. The result is empty if ACLs cannot express the grant.

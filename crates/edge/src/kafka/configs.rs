@@ -8,7 +8,7 @@ use kafka::messages::{
     DescribedResource, IncrementalAlterConfigs, Resource,
 };
 use machine::kafka::{CONFIGS, Code, Config, KafkaError, Source, Topic, TopicStep};
-use machine::{Catalog, Setting};
+use machine::{Catalog, NodeId, Setting};
 
 use super::connection::Connection;
 
@@ -127,6 +127,7 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
     };
     let fixed = |name, value: &dyn ToString| config(name, &value.to_string(), DEFAULT, true);
     let partitions = catalog.setting(Setting::TopicAutoPartitions).unwrap_or(0);
+    let is_named = |node: &NodeId| node.0.to_string() == resource.name;
     match (resource.kind, catalog.source(&resource.name)) {
         (TOPIC, Some(Source::Plain(topic))) => {
             let unset = CONFIGS.iter().filter(|known| !topic.configs.contains_key(known.name));
@@ -142,22 +143,13 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
             Ok(vec![fixed(Config::POLICY.name, &Config::POLICY.default)])
         }
         (TOPIC, None) => Err(Code::UNKNOWN_TOPIC_OR_PARTITION.into()),
-        (BROKER, _)
-            if resource.name.is_empty()
-                || catalog
-                    .cluster
-                    .nodes
-                    .keys()
-                    .any(|node| node.0.to_string() == resource.name) =>
-        {
-            Ok(vec![
-                fixed("auto.create.topics.enable", &(partitions > 0)),
-                fixed("default.replication.factor", &catalog.voters.len()),
-                fixed("delete.topic.enable", &true),
-                fixed("message.max.bytes", &Config::BATCH_BYTES.default),
-                fixed("num.partitions", &partitions.max(1)),
-            ])
-        }
+        (BROKER, _) if resource.name.is_empty() || catalog.cluster.nodes.keys().any(is_named) => Ok(vec![
+            fixed("auto.create.topics.enable", &(partitions > 0)),
+            fixed("default.replication.factor", &catalog.voters.len()),
+            fixed("delete.topic.enable", &true),
+            fixed("message.max.bytes", &Config::BATCH_BYTES.default),
+            fixed("num.partitions", &partitions.max(1)),
+        ]),
         _ => Err(Code::INVALID_REQUEST.with_reason("only topics and cluster members have configs")),
     }
 }

@@ -247,23 +247,14 @@ impl Broker {
     }
 }
 
-fn record_of(
-    Event {
-        offset,
-        time,
-        key,
-        value,
-        version,
-    }: Event,
-) -> (Offset, Record) {
+fn record_of(event: Event) -> (Offset, Record) {
+    let version = event.version;
     let header = (version != EVENT_VERSION_FIRST).then(|| ("version".into(), Some(version.to_string().into())));
-    (
-        offset,
-        Record {
-            time,
-            key,
-            value: Some(value),
-            headers: header.into_iter().collect(),
-        },
-    )
+    let record = Record {
+        time: event.time,
+        key: event.key,
+        value: Some(event.value),
+        headers: header.into_iter().collect(),
+    };
+    (event.offset, record)
 }

@@ -26,20 +26,16 @@ pub(super) fn identity(id: String, instance: Option<String>, generation: i32) ->
 impl Connection {
     pub(super) async fn join_group(&mut self, header: &Header, mut request: JoinGroup) -> JoinGroupResponse {
         let requested_member = request.member.clone();
-        self.join(header, &mut request)
-            .await
-            .unwrap_or_else(|KafkaError { code, .. }| {
-                let member = if code == Code::MEMBER_ID_REQUIRED {
-                    request.member
-                } else {
-                    requested_member
-                };
-                JoinGroupResponse {
-                    code,
-                    member,
-                    ..Default::default()
-                }
-            })
+        let (code, member) = match self.join(header, &mut request).await.map_err(|error| error.code) {
+            Ok(response) => return response,
+            Err(code @ Code::MEMBER_ID_REQUIRED) => (code, request.member),
+            Err(code) => (code, requested_member),
+        };
+        JoinGroupResponse {
+            code,
+            member,
+            ..Default::default()
+        }
     }
 
     async fn join(&mut self, header: &Header, request: &mut JoinGroup) -> Result<JoinGroupResponse, KafkaError> {

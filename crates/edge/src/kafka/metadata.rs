@@ -117,17 +117,14 @@ impl Connection {
                 ..Default::default()
             }
         };
+        let names = named.unwrap_or_else(|| catalog.topic_names().into_iter().collect());
         MetadataResponse {
             // Include unresponsive nodes. A client that dropped them from its list could not reconnect if they recover
             // and this node fails.
             brokers: nodes.iter().map(|node| broker.describe(&catalog, *node)).collect(),
             cluster: catalog.cluster.id.name(),
             controller: id_of(leader),
-            topics: named
-                .unwrap_or_else(|| catalog.topic_names().into_iter().collect())
-                .into_iter()
-                .map(topic)
-                .collect(),
+            topics: names.into_iter().map(topic).collect(),
             ..Default::default()
         }
     }

@@ -9,7 +9,7 @@ use kafka::messages::{
     OffsetFetchResponse, Subscription,
 };
 use kafka::{Reader, Wire};
-use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError};
+use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError, group_permission};
 use machine::{Catalog, Consumers, Offset};
 
 use super::connection::{Connection, find};
@@ -45,26 +45,21 @@ impl Connection {
     }
 
     pub(super) async fn offset_delete(&self, request: OffsetDelete) -> OffsetDeleteResponse {
-        let subscribed = match self.subscribed(&request.group).await {
-            Ok(subscribed) => subscribed,
-            Err(KafkaError { code, .. }) => {
-                return OffsetDeleteResponse {
-                    code,
-                    ..Default::default()
-                };
+        let mut response = OffsetDeleteResponse::default();
+        match self.subscribed(&request.group).await {
+            Ok(subscribed) => {
+                let update = map_partitions(request.topics, |topic, partition| {
+                    if subscribed.contains(topic) {
+                        (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC))
+                    } else {
+                        (partition, Ok((None, String::new())))
+                    }
+                });
+                response.topics = self.commit(&request.group, None, update).await;
             }
-        };
-        let update = map_partitions(request.topics, |topic, partition| {
-            if subscribed.contains(topic) {
-                (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC))
-            } else {
-                (partition, Ok((None, String::new())))
-            }
-        });
-        OffsetDeleteResponse {
-            topics: self.commit(&request.group, None, update).await,
-            ..Default::default()
+            Err(error) => response.code = error.code,
         }
+        response
     }
 
     /// Returns the topics that the group's members subscribe to.
@@ -75,12 +70,8 @@ impl Connection {
         let mut topics = BTreeSet::new();
         for (_, bytes) in group.members.values().flat_map(|member| &member.protocols) {
             let subscription = Subscription::read(&mut Reader::new(bytes.clone()), 0).ok();
-            topics.extend(
-                subscription
-                    .filter(|_| group.protocol_type == "consumer")
-                    .ok_or(Code::NON_EMPTY_GROUP)?
-                    .topics,
-            );
+            let subscription = subscription.filter(|_| group.protocol_type == "consumer");
+            topics.extend(subscription.ok_or(Code::NON_EMPTY_GROUP)?.topics);
         }
         Ok(topics)
     }
@@ -91,10 +82,8 @@ impl Connection {
         let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
         let checked = map_partitions(update, |topic, (partition, update)| {
             let checked = authorized.clone().and_then(|()| {
-                self.require(
-                    &find(&catalog, topic, partition)?.0.commit_permission(group),
-                    Code::TOPIC_AUTHORIZATION_FAILED,
-                )?;
+                let (source, _) = find(&catalog, topic, partition)?;
+                self.require(&source.commit_permission(group), Code::TOPIC_AUTHORIZATION_FAILED)?;
                 let (offset, metadata) = update?;
                 offsets.push(Committed {
                     topic: topic.to_owned(),
@@ -124,11 +113,9 @@ impl Connection {
         let (broker, name) = (&self.broker, &request.group);
         let code = Code::of(&broker.fresh().await.map_err(as_coordinator));
         let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
-        let group = broker.group(name).filter(|_| {
-            broker
-                .authenticator
-                .is_still_allowed(&self.client, &machine::kafka::group_permission(name))
-        });
+        let permission = group_permission(name);
+        let may_read = |_: &_| broker.authenticator.is_still_allowed(&self.client, &permission);
+        let group = broker.group(name).filter(may_read);
         let mut metadata: BTreeMap<_, _> = group.map(|group| group.metadata.clone()).unwrap_or_default();
         let requested = request
             .topics

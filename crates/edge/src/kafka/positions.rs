@@ -29,17 +29,14 @@ impl Connection {
         for (topic, query) in flat(&request.topics) {
             let found = async { self.list_offset(&*fresh.clone()?, topic, query, deadline).await }.await;
             let (code, (offset, time_ms)) = (Code::of(&found), found.unwrap_or((-1, -1)));
-            add(
-                &mut response.topics,
-                topic,
-                ListedOffset {
-                    partition: query.partition,
-                    code,
-                    time_ms,
-                    offset,
-                    ..Default::default()
-                },
-            );
+            let listed = ListedOffset {
+                partition: query.partition,
+                code,
+                time_ms,
+                offset,
+                ..Default::default()
+            };
+            add(&mut response.topics, topic, listed);
         }
         response
     }

@@ -109,15 +109,12 @@ impl Connection {
         let mut response = DeleteRecordsResponse::default();
         for (topic, &(partition, before)) in flat(&request.topics) {
             let start = self.trim(topic, partition, before).await;
-            add(
-                &mut response.topics,
-                topic,
-                Trimmed {
-                    partition,
-                    code: Code::of(&start),
-                    start: start.map_or(-1, |start| start.0 as i64),
-                },
-            );
+            let trimmed = Trimmed {
+                partition,
+                code: Code::of(&start),
+                start: start.map_or(-1, |start| start.0 as i64),
+            };
+            add(&mut response.topics, topic, trimmed);
         }
         response
     }

@@ -266,22 +266,16 @@ fn lost(error: &Error) -> String {
 /// Classifies the leader's response. Routing errors and unknown outcomes go back to the router, and all other responses
 /// go to the client.
 fn classify(response: HttpResponse) -> Forwarded {
-    if response.status < 400 {
-        return relay_response(response);
+    if response.status >= 400
+        && let Ok(problem) = serde_json::from_slice::<Problem>(&response.body)
+    {
+        if is_reroutable(problem.code) {
+            return Forwarded::NotApplied(problem.detail);
+        }
+        if problem.code == Code::OutcomeUnknown {
+            return Forwarded::Unknown("the leader could not determine the outcome either".into());
+        }
     }
-    let Ok(problem) = serde_json::from_slice::<Problem>(&response.body) else {
-        return relay_response(response);
-    };
-    if is_reroutable(problem.code) {
-        return Forwarded::NotApplied(problem.detail);
-    }
-    if problem.code == Code::OutcomeUnknown {
-        return Forwarded::Unknown("the leader could not determine the outcome either".into());
-    }
-    relay_response(response)
-}
-
-fn relay_response(response: HttpResponse) -> Forwarded {
     let mut headers = response.headers;
     for name in STRIPPED_RESPONSE_HEADERS {
         headers.remove(name);

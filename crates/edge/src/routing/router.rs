@@ -48,6 +48,10 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
+    async fn forward(&self, environment: &Environment, to: Destination, address: &str) -> Forwarded {
+        forward::forward(environment, self.time_max, to, address, &self.request).await
+    }
+
     fn record_timing(&self, record: impl FnOnce(&RequestTimings)) {
         if let Some(timings) = &self.request.trace {
             record(timings);
@@ -223,13 +227,7 @@ impl Router {
     ) -> Result<Option<Response>, ApiError> {
         debug!(%leader, address, "forwarding to the leader over HTTP");
         let started = self.observer.now();
-        let result = forward::forward(
-            &self.environment,
-            work.time_max,
-            Destination::Leader,
-            address,
-            &work.request,
-        );
+        let result = work.forward(&self.environment, Destination::Leader, address);
         let result = self.while_leading(leader, work.repeatable, result).await;
         let forwarded = result.unwrap_or_else(|| Forwarded::Unknown(replaced(leader)));
         work.record_timing(|timings| timings.waited(StageName::Forwarded, started, self.observer.now()));
@@ -254,14 +252,7 @@ impl Router {
     ) -> Result<Option<Response>, ApiError> {
         let address = successor::address(fence, retry.holds);
         debug!(address, "forwarding to the successor cluster");
-        let forwarded = forward::forward(
-            &self.environment,
-            work.time_max,
-            Destination::Successor,
-            address,
-            &work.request,
-        )
-        .await;
+        let forwarded = work.forward(&self.environment, Destination::Successor, address).await;
         let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
         if let Some(response) = &mut response {
             // The index refers to the other cluster's log.
@@ -414,28 +405,21 @@ impl Router {
 
     /// Returns the error for a write for which no leader was found.
     pub fn no_leader(&self) -> ApiError {
-        if self.cluster.catalog().cluster.service.is_undecided() {
-            return ApiError::new(
-                Code::NoLeader,
-                "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
-                     retry after a pause; if this persists, `GET /v1/status` shows why",
-            );
-        }
-        ApiError::new(
-            Code::NoLeader,
+        let detail = if self.cluster.catalog().cluster.service.is_undecided() {
+            "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
+             retry after a pause; if this persists, `GET /v1/status` shows why"
+        } else {
             "no leader accepted the request in time, and nothing was done: a majority of the voters must be \
-                 running and able to reach each other; retry after a pause, and see `GET /v1/status` for the members",
-        )
+             running and able to reach each other; retry after a pause, and see `GET /v1/status` for the members"
+        };
+        ApiError::new(Code::NoLeader, detail)
     }
 
     fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        self.held.clone().try_acquire_many_owned(permits).map_err(|_| {
-            SubmitError::Overloaded(
-                "no leader is known, and this node has reached its limit of requests that wait for one".into(),
-            )
-            .into()
-        })
+        let permit = self.held.clone().try_acquire_many_owned(permits);
+        let reason = "no leader is known, and this node has reached its limit of requests that wait for one";
+        permit.map_err(|_| SubmitError::Overloaded(reason.into()).into())
     }
 }
 

@@ -9,7 +9,7 @@ use axum::http::{Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
-use credentials::{Accepted, Purpose, Rewound, TlsReloader};
+use credentials::{Purpose, Rewound, TlsReloader};
 use environment::{BoxFuture, Stream, TimedOut, timeout};
 use futures::FutureExt;
 use hyper::body::Incoming;
@@ -91,14 +91,12 @@ impl Server {
             return Ok(());
         }
         self.metrics.rejected.increment();
-        Err(ApiError::new(
-            Code::Overloaded,
-            format!(
-                "this node has reached its limit of {} connections, so the request had no effect: retry after a \
-                     delay or on another node",
-                self.limits.connections_max
-            ),
-        ))
+        let detail = format!(
+            "this node has reached its limit of {} connections, so the request had no effect: retry after a \
+             delay or on another node",
+            self.limits.connections_max
+        );
+        Err(ApiError::new(Code::Overloaded, detail))
     }
 }
 
@@ -188,10 +186,7 @@ async fn serve_detected_protocol(
         Ok(Ok((Protocol::Unknown(what), _))) => Err(decline(server, stream, what).await),
         Ok(Ok((Protocol::Nothing, _))) => Ok(()),
         Ok(Err(error)) => Err(error.into()),
-        Err(_) => {
-            let what = "it did not send its first bytes in time";
-            Err(decline(server, stream, what).await)
-        }
+        Err(_) => Err(decline(server, stream, "it did not send its first bytes in time").await),
     };
     if let Err(reason) = ended {
         debug!(%reason, "connection ended early");
@@ -236,21 +231,20 @@ async fn accept_tls(
     let accepted = timeout(&server.environment, server.limits.head_time_max, accepting).await;
     let accepted = accepted.map_err(|_| ConnectionError::TimedOut("the TLS handshake"));
     let accepted = accepted.and_then(|accepted| Ok(accepted?));
-    let Accepted {
-        stream,
-        certificate,
-        proof,
-        ..
-    } = accepted.inspect_err(|error| {
+    let record = |error: &ConnectionError| {
         server
             .security
             .record_rejected_connection(transport.peer, &error.to_string())
-    })?;
-    debug!(has_certificate = certificate.is_some(), "TLS handshake completed");
+    };
+    let accepted = accepted.inspect_err(record)?;
+    debug!(
+        has_certificate = accepted.certificate.is_some(),
+        "TLS handshake completed"
+    );
     transport.is_secure = true;
-    transport.certificate = certificate.map(Arc::new);
-    transport.proof = proof.map(Arc::new);
-    Ok(stream)
+    transport.certificate = accepted.certificate.map(Arc::new);
+    transport.proof = accepted.proof.map(Arc::new);
+    Ok(accepted.stream)
 }
 
 type SniffResult = Result<std::io::Result<(Protocol, Bytes)>, TimedOut>;

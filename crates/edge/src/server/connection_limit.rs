@@ -63,18 +63,13 @@ pub(crate) struct ConnectionSlot {
 
 impl ConnectionSlots {
     pub fn new(limits: SlotLimits) -> ConnectionSlots {
-        let SlotLimits {
-            common,
-            operators,
-            waiting,
-        } = limits;
-        let open_max = common.saturating_add(operators + waiting + 1);
+        let open_max = limits.common.saturating_add(limits.operators + limits.waiting + 1);
         ConnectionSlots {
             open: Arc::new(Semaphore::new(open_max as usize)),
             open_max,
-            common: Arc::new(Semaphore::new(common as usize)),
-            operators: Arc::new(Semaphore::new(operators as usize)),
-            waiting_max: waiting,
+            common: Arc::new(Semaphore::new(limits.common as usize)),
+            operators: Arc::new(Semaphore::new(limits.operators as usize)),
+            waiting_max: limits.waiting,
             waiting: Mutex::default(),
         }
     }
@@ -93,24 +88,20 @@ impl ConnectionSlots {
     /// Gives an accepted connection a slot, or queues it. If the queue is full, the oldest waiting connection is
     /// evicted.
     pub fn admit(self: &Arc<Self>, open: OwnedSemaphorePermit) -> ConnectionSlot {
+        let permit = self.common.clone().try_acquire_owned();
         let slot = ConnectionSlot {
             slots: self.clone(),
             _open: open,
-            permit: OnceLock::new(),
+            permit: permit.map_or_else(|_| OnceLock::new(), OnceLock::from),
             evicted: Stop::default(),
         };
-        match self.common.clone().try_acquire_owned() {
-            Ok(permit) => {
-                let _ = slot.permit.set(permit);
-            }
-            Err(_) => {
-                let mut waiting = self.waiting.lock();
-                waiting.push_back(slot.evicted.clone());
-                if waiting.len() >= self.waiting_max as usize
-                    && let Some(oldest) = waiting.pop_front()
-                {
-                    oldest.trigger();
-                }
+        if !slot.is_acquired() {
+            let mut waiting = self.waiting.lock();
+            waiting.push_back(slot.evicted.clone());
+            if waiting.len() >= self.waiting_max as usize
+                && let Some(oldest) = waiting.pop_front()
+            {
+                oldest.trigger();
             }
         }
         slot
@@ -129,10 +120,8 @@ impl ConnectionSlot {
 
     /// Acquires one of the slots that are reserved for operators, if one is free.
     pub fn try_acquire_reserved(&self) -> bool {
-        match self.slots.operators.clone().try_acquire_owned() {
-            Ok(permit) => self.keep(permit),
-            Err(_) => false,
-        }
+        let permit = self.slots.operators.clone().try_acquire_owned();
+        permit.is_ok_and(|permit| self.keep(permit))
     }
 
     /// Waits for a common slot. Returns false if the connection is evicted first.

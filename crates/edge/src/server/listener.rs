@@ -53,26 +53,18 @@ impl Server {
     }
 
     /// Returns the handle that stops this server, which listens on `address`.
-    pub fn handle(&self, address: SocketAddr) -> EdgeHandle {
+    pub fn handle(self: &Arc<Self>, address: SocketAddr) -> EdgeHandle {
         EdgeHandle {
-            environment: self.environment.clone(),
+            server: self.clone(),
             address,
-            slots: self.slots.clone(),
-            draining: self.draining.clone(),
-            stopping: self.stopping.clone(),
-            closing: self.closing.clone(),
         }
     }
 }
 
 /// A handle for stopping a node's edge or a gateway. Dropping the handle does not stop the server.
 pub struct EdgeHandle {
-    environment: Environment,
+    server: Arc<Server>,
     address: SocketAddr,
-    slots: Arc<ConnectionSlots>,
-    draining: Stop,
-    stopping: Stop,
-    closing: Stop,
 }
 
 impl std::fmt::Debug for EdgeHandle {
@@ -103,19 +95,20 @@ impl EdgeHandle {
     /// Continues to serve, but fails readiness checks and closes each HTTP connection after its next response. Load
     /// balancers and clients can then move to other nodes before this one stops.
     pub fn start_draining(&self) {
-        self.draining.trigger();
+        self.server.draining.trigger();
     }
 
     /// Stops accepting connections, waits up to `limit` for in-flight requests, ends followed streams, and closes every
     /// connection. The listening socket is closed when this returns.
     pub async fn drain(&self, limit: Duration) -> Drained {
-        self.stopping.trigger();
-        if timeout(&self.environment, limit, self.slots.all_closed()).await.is_ok() {
+        self.server.stopping.trigger();
+        let closed = self.server.slots.all_closed();
+        if timeout(&self.server.environment, limit, closed).await.is_ok() {
             return Drained::Clean;
         }
-        self.closing.trigger();
+        self.server.closing.trigger();
         // This wait is short, because each remaining connection ends at its next poll.
-        self.slots.all_closed().await;
+        self.server.slots.all_closed().await;
         Drained::Cut
     }
 }
@@ -126,11 +119,7 @@ pub(crate) fn accept(
     listener: Box<dyn Listener>,
     broker: Option<Arc<dyn KafkaBackend>>,
 ) {
-    let name = if broker.is_some() {
-        "kafka-accept"
-    } else {
-        "edge-accept"
-    };
+    let name = broker.as_ref().map_or("edge-accept", |_| "kafka-accept");
     let acceptor = Acceptor {
         server: context.server.clone(),
         context: context.clone(),

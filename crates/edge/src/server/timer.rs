@@ -2,12 +2,12 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Mutex;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant as StdInstant};
 
 use environment::{BoxFuture, Environment, Instant};
 use hyper::rt::{Sleep, Timer};
+use parking_lot::Mutex;
 
 /// A hyper timer that uses the environment's clock.
 #[derive(Clone)]
@@ -52,10 +52,7 @@ struct Sleeping(Mutex<BoxFuture<'static, ()>>);
 impl Future for Sleeping {
     type Output = ();
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        match self.0.get_mut() {
-            Ok(sleep) => sleep.as_mut().poll(context),
-            Err(poisoned) => poisoned.into_inner().as_mut().poll(context),
-        }
+        self.0.get_mut().as_mut().poll(context)
     }
 }
 

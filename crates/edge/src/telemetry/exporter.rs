@@ -71,14 +71,6 @@ impl fmt::Display for Endpoint {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum ExportError {
-    #[error(transparent)]
-    Request(#[from] client::Error),
-    #[error("the collector responded with status {0}")]
-    Status(u16),
-}
-
 /// Sends traces to a collector. Traces that the collector does not accept are dropped and counted, so a command never
 /// waits for the export.
 pub(super) struct Exporter {
@@ -123,10 +115,11 @@ impl Exporter {
             let Some(resource) = self.resource() else {
                 return;
             };
-            let sent = self.send(&http, otlp::request(&resource, &batch)).await;
+            let spans = batch.iter().map(|trace| otlp::span_count(trace)).sum();
+            let (dropped, reason) = self.send(&http, otlp::request(&resource, &batch), spans).await;
             // The observer is not held during the request, because a slow collector must not keep the node alive.
             if let Some(observer) = self.observer.upgrade() {
-                self.record_result(&observer.metrics, &batch, sent);
+                self.record_result(&observer.metrics, spans, dropped, &reason);
             }
         }
     }
@@ -142,29 +135,24 @@ impl Exporter {
         })
     }
 
-    /// Sends one export request. On partial success, returns the number of rejected spans and the reason.
-    async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, ExportError> {
+    /// Sends one export request with `spans` spans. Returns the number of dropped spans, and the reason.
+    async fn send(&self, http: &Http, body: serde_json::Value, spans: u64) -> (u64, String) {
         let request =
             HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
-        let response = http.send_to(&self.endpoint.address, &request).await?;
-        match response.status {
-            200..=299 => Ok(otlp::parse_partial_success(&response.body)),
-            status => Err(ExportError::Status(status)),
+        match http.send_to(&self.endpoint.address, &request).await {
+            Ok(response) if (200..=299).contains(&response.status) => {
+                let (rejected, reason) = otlp::parse_partial_success(&response.body).unwrap_or_default();
+                (rejected.min(spans), reason)
+            }
+            Ok(response) => (
+                spans,
+                format!("the collector responded with status {}", response.status),
+            ),
+            Err(error) => (spans, error.to_string()),
         }
     }
 
-    fn record_result(
-        &self,
-        metrics: &EdgeMetrics,
-        batch: &[Arc<Trace>],
-        sent: Result<Option<(u64, String)>, ExportError>,
-    ) {
-        let spans = batch.iter().map(|trace| otlp::span_count(trace)).sum::<u64>();
-        let (dropped, reason) = match sent {
-            Ok(None) => (0, String::new()),
-            Ok(Some((refused, reason))) => (refused.min(spans), reason),
-            Err(error) => (spans, error.to_string()),
-        };
+    fn record_result(&self, metrics: &EdgeMetrics, spans: u64, dropped: u64, reason: &str) {
         metrics.spans_exported.add(spans - dropped);
         metrics.spans_dropped.add(dropped);
         // A collector may also return a warning for spans that it accepted.

@@ -199,7 +199,7 @@ impl Observer {
             completed: now,
         };
         let span = timings.span_context(&*self.environment.chance);
-        let total = now - timings.received;
+        let total_us = microseconds(now - timings.received);
         Trace {
             trace_id: format!("{:032x}", span.trace),
             span_id: format!("{:016x}", span.span),
@@ -211,12 +211,8 @@ impl Observer {
             status: completed.status,
             index: completed.index.map(|index| index.0),
             repeated: timeline.is_repeat() || completed.leader.as_ref().is_some_and(|leader| leader.repeated),
-            received_ms: self
-                .environment
-                .clock
-                .wall_ms()
-                .saturating_sub(microseconds(total) / 1000),
-            total_us: microseconds(total),
+            received_ms: self.environment.clock.wall_ms().saturating_sub(total_us / 1000),
+            total_us,
             stages: timeline.stages(),
         }
     }

@@ -20,19 +20,12 @@ impl SpanContext {
     pub fn of(provided: Option<Parent>, rng: &dyn RandomSource) -> SpanContext {
         // An all-zero id is invalid in this format.
         let number = || rng.next_u64().max(1);
-        match provided {
-            Some(parent) => SpanContext {
-                trace: parent.trace,
-                parent: Some(parent.span),
-                span: number(),
-                sampled: parent.sampled,
-            },
-            None => SpanContext {
-                trace: (u128::from(number()) << 64) | u128::from(number()),
-                parent: None,
-                span: number(),
-                sampled: false,
-            },
+        let new_trace = || (u128::from(number()) << 64) | u128::from(number());
+        SpanContext {
+            trace: provided.map_or_else(new_trace, |parent| parent.trace),
+            parent: provided.map(|parent| parent.span),
+            span: number(),
+            sampled: provided.is_some_and(|parent| parent.sampled),
         }
     }
 

@@ -49,19 +49,16 @@ pub(crate) async fn observe(State(observer): State<Arc<Observer>>, mut request: 
     if let Some((application, command)) = names {
         let from_header = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
         let leader = from_header.or_else(|| timings.leader_trace());
-        let trace = observer.command_completed(
-            timings.received,
-            Some(&timings),
-            CompletedCommand {
-                route,
-                application: &application,
-                command: &command,
-                status: response.status().as_u16(),
-                index: index_of(response.headers()),
-                requested_by_peer: requester == TraceRequester::Node,
-                leader,
-            },
-        );
+        let completed = CompletedCommand {
+            route,
+            application: &application,
+            command: &command,
+            status: response.status().as_u16(),
+            index: index_of(response.headers()),
+            requested_by_peer: requester == TraceRequester::Node,
+            leader,
+        };
+        let trace = observer.command_completed(timings.received, Some(&timings), completed);
         if let Some(trace) = trace.filter(|_| requester == TraceRequester::Node || timings.is_recorded()) {
             add_trace_header(&trace, &mut response);
         }

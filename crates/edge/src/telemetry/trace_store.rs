@@ -44,12 +44,8 @@ impl TraceStore {
             .partition_point(|(_, other)| other.total_us >= trace.total_us);
         traces.slowest.insert(position, (now, trace));
         traces.slowest.truncate(TRACES_SLOWEST_MAX);
-        let full = traces.slowest.len() == TRACES_SLOWEST_MAX;
-        let threshold_us = traces
-            .slowest
-            .last()
-            .filter(|_| full)
-            .map_or(0, |(_, last)| last.total_us);
+        let last_of_full_list = traces.slowest.get(TRACES_SLOWEST_MAX - 1);
+        let threshold_us = last_of_full_list.map_or(0, |(_, last)| last.total_us);
         self.threshold_us.store(threshold_us, Ordering::Relaxed);
     }
 

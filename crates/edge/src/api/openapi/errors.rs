@@ -31,11 +31,9 @@ pub(crate) async fn list() -> Json<ErrorList> {
     responses((status = 200, description = "The code's meaning and the recommended action.", body = ErrorInfo), ShowProblems),
 )]
 pub(crate) async fn show(UrlPath(name): UrlPath<String>) -> Result<Json<ErrorInfo>, ApiError> {
-    match Code::from_name(&name) {
-        Some(code) => Ok(Json(code.into())),
-        None => Err(ApiError::new(
-            Code::NotFound,
-            format!("there is no error code {name:?}: `GET /v1/errors` lists them all"),
-        )),
-    }
+    let Some(code) = Code::from_name(&name) else {
+        let detail = format!("there is no error code {name:?}: `GET /v1/errors` lists them all");
+        return Err(ApiError::new(Code::NotFound, detail));
+    };
+    Ok(Json(code.into()))
 }

@@ -43,9 +43,9 @@ fn fix_value(value: &mut Value) {
                 }
             }
             if let Some(Value::Object(content)) = fields.get_mut("content") {
-                content
-                    .iter_mut()
-                    .for_each(|(media_type, body)| stream(media_type, body));
+                for (media_type, body) in content {
+                    stream(media_type, body);
+                }
             }
             fields.values_mut().for_each(fix_value);
         }

@@ -141,11 +141,10 @@ fn add_security_schemes(document: &mut Value) {
              instead. On loopback, credentials are optional until the cluster requires them.",
     }});
     document["security"] = json!([{}, {"token": []}]);
-    for (method, path, _) in TABLE
-        .iter()
-        .filter(|(_, _, permission)| *permission == RoutePermission::Public)
-    {
-        document["paths"][path][method]["security"] = json!([]);
+    for (method, path, permission) in TABLE {
+        if *permission == RoutePermission::Public {
+            document["paths"][path][method]["security"] = json!([]);
+        }
     }
 }
 

@@ -34,29 +34,22 @@ pub enum ContractError {
 
 /// Converts a manifest to the form stored in the log. The state machine validates it.
 pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
-    let names = |named: Vec<Named>| named.into_iter().map(|named| named.name).collect();
+    let command = |command: wire::CommandSpec| CommandSpec {
+        name: command.name,
+        versions: command.versions,
+    };
+    let table = |table: wire::TableSpec| TableSpec {
+        name: table.name,
+        shape: Shape(table.shape),
+        converts: table.converts.into_iter().map(Shape).collect(),
+    };
     Manifest {
         application: manifest.application,
         version: Version(manifest.version),
         about: manifest.about,
-        commands: manifest
-            .commands
-            .into_iter()
-            .map(|command| CommandSpec {
-                name: command.name,
-                versions: command.versions,
-            })
-            .collect(),
-        queries: names(manifest.queries),
-        tables: manifest
-            .tables
-            .into_iter()
-            .map(|table| TableSpec {
-                name: table.name,
-                shape: Shape(table.shape),
-                converts: table.converts.into_iter().map(Shape).collect(),
-            })
-            .collect(),
+        commands: manifest.commands.into_iter().map(command).collect(),
+        queries: manifest.queries.into_iter().map(|query| query.name).collect(),
+        tables: manifest.tables.into_iter().map(table).collect(),
         streams: manifest.streams.into_iter().map(|stream| stream.name).collect(),
     }
 }
@@ -66,44 +59,20 @@ pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
 /// # Errors
 /// Returns a human-readable message if one of those parts is invalid.
 pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract>, ContractError> {
-    let of_command = |command: &wire::CommandSpec| {
-        let name = command.name.clone();
-        command.upcasts.clone().into_iter().map(move |cast| Upcast {
-            command: name.clone(),
-            from: cast.from,
-            to: cast.to,
-            program: cast.program,
-        })
-    };
-    let of_stream = |stream: &wire::StreamSpec| {
-        let name = stream.name.clone();
-        stream.downcasts.clone().into_iter().map(move |cast| Downcast {
-            stream: name.clone(),
-            from: cast.from,
-            to: cast.to,
-            program: cast.program,
-        })
-    };
-    let other = manifest
-        .streams
-        .iter()
-        .filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
+    let streams = manifest.streams.iter();
+    let versioned = streams.filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
+    let versions = versioned.map(|stream| (stream.name.clone(), stream.event_version));
+    let differences = manifest.expected_differences.iter().map(read_difference);
     let contract = Contract {
         // The version that runs the programs is chosen when the plan is applied.
         transform: None,
-        upcasts: manifest.commands.iter().flat_map(of_command).collect(),
+        upcasts: manifest.commands.iter().flat_map(upcasts_of).collect(),
         events: EventContract {
-            versions: other
-                .map(|stream| (stream.name.clone(), stream.event_version))
-                .collect(),
-            downcasts: manifest.streams.iter().flat_map(of_stream).collect(),
+            versions: versions.collect(),
+            downcasts: manifest.streams.iter().flat_map(downcasts_of).collect(),
         },
         schemas: manifest.commands.iter().flat_map(schemas_of).collect(),
-        differences: manifest
-            .expected_differences
-            .iter()
-            .map(read_difference)
-            .collect::<Result<_, _>>()?,
+        differences: differences.collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
         // The caller adds the internal commands, because `wire::Manifest` cannot represent them.
@@ -124,6 +93,24 @@ fn read_difference(spec: &wire::DifferenceSpec) -> Result<DeclaredDifference, Co
     })
 }
 
+fn upcasts_of(command: &wire::CommandSpec) -> impl Iterator<Item = Upcast> {
+    command.upcasts.iter().map(|cast| Upcast {
+        command: command.name.clone(),
+        from: cast.from,
+        to: cast.to,
+        program: cast.program.clone(),
+    })
+}
+
+fn downcasts_of(stream: &wire::StreamSpec) -> impl Iterator<Item = Downcast> {
+    stream.downcasts.iter().map(|cast| Downcast {
+        stream: stream.name.clone(),
+        from: cast.from,
+        to: cast.to,
+        program: cast.program.clone(),
+    })
+}
+
 fn schemas_of(command: &wire::CommandSpec) -> impl Iterator<Item = CommandSchema> {
     command.schemas.iter().map(|spec| CommandSchema {
         command: command.name.clone(),
@@ -134,19 +121,17 @@ fn schemas_of(command: &wire::CommandSpec) -> impl Iterator<Item = CommandSchema
 }
 
 fn indexes_of(table: &wire::TableSpec) -> impl Iterator<Item = TableIndex> {
-    let pointer = |field: &String| {
-        if field.starts_with('/') {
-            field.clone()
-        } else {
-            format!("/{field}")
-        }
-    };
-    table.indexes.iter().map(move |index| TableIndex {
+    table.indexes.iter().map(|index| TableIndex {
         name: index.name.clone(),
         table: table.name.clone(),
-        fields: index.fields.iter().map(pointer).collect(),
+        fields: index.fields.iter().map(|field| pointer(field)).collect(),
         unique: index.unique,
     })
+}
+
+/// Returns a field as a JSON pointer with a leading slash.
+fn pointer(field: &str) -> String {
+    format!("/{}", field.strip_prefix('/').unwrap_or(field))
 }
 
 pub(super) fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Code, ApiError> {
@@ -191,65 +176,52 @@ fn show_code(code: &machine::Code) -> CodeSource {
 }
 
 fn show_manifest(manifest: &Manifest, contract: Option<&Contract>) -> wire::Manifest {
-    let upcasts = |command: &str| {
-        let casts = contract.into_iter().flat_map(|contract| &contract.upcasts);
-        let of_command = casts.filter(|cast| cast.command == command);
-        of_command
-            .map(|cast| wire::UpcastSpec {
-                from: cast.from,
-                to: cast.to,
-                program: cast.program.clone(),
-            })
-            .collect()
-    };
+    let command = |command| show_command(command, contract);
     let named = |names: &[String]| names.iter().map(|name| Named { name: name.clone() }).collect();
+    let differences = contract.into_iter().flat_map(|contract| &contract.differences);
+    let differences = differences.map(|declared| wire::DifferenceSpec {
+        at: declared.at.to_string(),
+        when: declared.when.clone(),
+    });
     let stream = |name: &String| show_stream(name, contract.map(|contract| &contract.events));
     wire::Manifest {
         application: manifest.application.clone(),
         version: manifest.version.0,
         about: manifest.about.clone(),
         module: None,
-        commands: manifest
-            .commands
-            .iter()
-            .map(|command| wire::CommandSpec {
-                name: command.name.clone(),
-                versions: command.versions.clone(),
-                upcasts: upcasts(&command.name),
-                schemas: schemas(&command.name, contract),
-            })
-            .collect(),
+        commands: manifest.commands.iter().map(command).collect(),
         queries: named(&manifest.queries),
         tables: manifest.tables.iter().map(show_table).collect(),
         streams: manifest.streams.iter().map(stream).collect(),
-        expected_differences: differences(contract),
+        expected_differences: differences.collect(),
         // Moves and config are returned in separate fields of `VersionInfo`.
         moves: Vec::new(),
         config: serde_json::Map::new(),
     }
 }
 
-fn differences(contract: Option<&Contract>) -> Vec<wire::DifferenceSpec> {
-    let declared = contract.into_iter().flat_map(|contract| &contract.differences);
-    declared
-        .map(|declared| wire::DifferenceSpec {
-            at: declared.at.to_string(),
-            when: declared.when.clone(),
-        })
-        .collect()
-}
-
-fn schemas(command: &str, contract: Option<&Contract>) -> Vec<wire::SchemaSpec> {
+fn show_command(command: &CommandSpec, contract: Option<&Contract>) -> wire::CommandSpec {
+    let upcasts = contract.into_iter().flat_map(|contract| &contract.upcasts);
+    let upcasts = upcasts.filter(|cast| cast.command == command.name);
+    let upcasts = upcasts.map(|cast| wire::UpcastSpec {
+        from: cast.from,
+        to: cast.to,
+        program: cast.program.clone(),
+    });
     let schemas = contract.into_iter().flat_map(|contract| &contract.schemas);
-    let of_command = schemas.filter(|schema| schema.command == command);
-    of_command
-        .map(|schema| wire::SchemaSpec {
-            version: schema.version,
-            file: None,
-            // The schema was validated as JSON when the version was planned.
-            schema: json::parse(&schema.schema).unwrap_or_default(),
-        })
-        .collect()
+    let schemas = schemas.filter(|schema| schema.command == command.name);
+    let schemas = schemas.map(|schema| wire::SchemaSpec {
+        version: schema.version,
+        file: None,
+        // The schema was validated as JSON when the version was planned.
+        schema: json::parse(&schema.schema).unwrap_or_default(),
+    });
+    wire::CommandSpec {
+        name: command.name.clone(),
+        versions: command.versions.clone(),
+        upcasts: upcasts.collect(),
+        schemas: schemas.collect(),
+    }
 }
 
 fn show_stream(name: &str, events: Option<&EventContract>) -> wire::StreamSpec {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::wire::{self, MoveSpec};
 use machine::{Contract, Direction, MoveProgram, TableMove, Version};
 
-use super::ContractError;
+use super::{ContractError, pointer};
 
 /// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
 /// move of the remaining fields to the new table of the same name.
@@ -17,23 +17,20 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, Contract
     let mut moves = Vec::new();
     for spec in &manifest.moves {
         let is_still_declared = manifest.tables.iter().any(|table| table.name == spec.from);
-        let has_explicit_move = manifest
-            .moves
-            .iter()
-            .any(|other| other.from == spec.from && other.to == spec.from);
-        let is_first = !moves
-            .iter()
-            .any(|known: &TableMove| known.from == spec.from && known.to == spec.from);
-        if !spec.fields.is_empty() && is_still_declared && !has_explicit_move && is_first {
-            let leaving = manifest.moves.iter().filter(|other| other.from == spec.from);
-            let fields = pointers(leaving.flat_map(|other| &other.fields));
-            let rest = by(MoveProgram::Keep { fields });
-            let leaving = manifest.moves.iter().filter(|other| other.from == spec.from);
+        let leaving = || manifest.moves.iter().filter(|other| other.from == spec.from);
+        let has_explicit_move = leaving().any(|other| other.to == spec.from);
+        let is_rest = |known: &TableMove| known.from == spec.from && known.to == spec.from;
+        if !spec.fields.is_empty() && is_still_declared && !has_explicit_move && !moves.iter().any(is_rest) {
+            let fields = pointers(leaving().flat_map(|other| &other.fields));
+            let rest = Direction {
+                key: None,
+                document: Some(MoveProgram::Keep { fields }),
+            };
             moves.push(TableMove {
                 from: spec.from.clone(),
                 to: spec.from.clone(),
                 // The remaining fields must move whenever any move out of this table applies.
-                since: leaving.map(since).max().unwrap_or(since(spec)),
+                since: leaving().map(since).max().unwrap_or(since(spec)),
                 forward: rest.clone(),
                 back: rest,
             });
@@ -91,17 +88,9 @@ fn program(text: Option<&String>, query: Option<&String>) -> Option<MoveProgram>
     jq.or(query.map(|name| MoveProgram::Query { name: name.clone() }))
 }
 
-fn by(program: MoveProgram) -> Direction {
-    Direction {
-        key: None,
-        document: Some(program),
-    }
-}
-
 /// Returns the fields as deduplicated JSON pointers with a leading slash.
 fn pointers<'f>(fields: impl IntoIterator<Item = &'f String>) -> Vec<String> {
-    let pointer = |field: &String| format!("/{}", field.strip_prefix('/').unwrap_or(field));
-    let all: BTreeSet<String> = fields.into_iter().map(pointer).collect();
+    let all: BTreeSet<String> = fields.into_iter().map(|field| pointer(field)).collect();
     all.into_iter().collect()
 }
 

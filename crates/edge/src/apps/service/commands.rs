@@ -101,14 +101,10 @@ pub(crate) fn check_names(application: &str, command: &str) -> Result<(), ApiErr
 /// Rejects a syntactically invalid name. Apply checks whether the name exists.
 pub(crate) fn check_name(code: Code, what: &str, name: &str) -> Result<(), ApiError> {
     if is_name(name) {
-        Ok(())
-    } else {
-        Err(ApiError::new(
-            code,
-            format!(
-                "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had \
-                 no effect"
-            ),
-        ))
+        return Ok(());
     }
+    let detail = format!(
+        "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had no effect"
+    );
+    Err(ApiError::new(code, detail))
 }

@@ -99,20 +99,15 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), ApiError> 
 
 fn check_bytes(digest: Digest, bytes: &[u8]) -> Result<(), ApiError> {
     if bytes.is_empty() {
-        return Err(ApiError::new(
-            Code::ModuleInvalid,
-            "the module is empty: send its bytes as the body; the request had no effect",
-        ));
+        let detail = "the module is empty: send its bytes as the body; the request had no effect";
+        return Err(ApiError::new(Code::ModuleInvalid, detail));
     }
     let found = Digest::of(bytes);
     if found != digest {
-        return Err(ApiError::new(
-            Code::ModuleDigestMismatch,
-            format!(
-                "the body's SHA-256 digest is {found}, not {digest}; the request had no effect: upload the module \
-                 again"
-            ),
-        ));
+        let detail = format!(
+            "the body's SHA-256 digest is {found}, not {digest}; the request had no effect: upload the module again"
+        );
+        return Err(ApiError::new(Code::ModuleDigestMismatch, detail));
     }
     Ok(())
 }
