@@ -37,7 +37,7 @@ pub use assemble::{Edge, EdgeOptions, KafkaPort};
 pub use authenticator::AuthOptions;
 pub use limits::Limits;
 pub use server::listener::{Drained, EdgeHandle};
-pub use service::embedded::{CompiledPrograms, Documents, ModuleCheck, ProgramCheck};
+pub use service::embedded::{CompiledPrograms, Documents, InvalidModule, ModuleCheck, ProgramCheck};
 pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.

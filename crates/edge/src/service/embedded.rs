@@ -7,9 +7,17 @@ use bytes::Bytes;
 use client::wire::Manifest;
 use machine::{Catalog, Contract, Digest, TransformError};
 
-/// Validates a module's bytes before they are written to the log. An error contains a stable code and a human-readable
-/// message.
-pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), (String, String)> + Send + Sync>;
+/// Validates a module's bytes before they are written to the log.
+pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), InvalidModule> + Send + Sync>;
+
+/// The reason that a [`ModuleCheck`] rejected a module.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct InvalidModule {
+    /// A stable error code. If the API does not define it, the client receives `module_invalid`.
+    pub code: &'static str,
+    pub message: String,
+}
 
 /// A human-readable description of each program in a manifest, with the result of compiling it.
 pub type CompiledPrograms = Vec<(String, Result<(), TransformError>)>;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use edge::EdgeOptions;
+use edge::{EdgeOptions, InvalidModule};
 use machine::limits::{MODULE_BYTES_MAX, MODULE_CHUNK_BYTES};
 use machine::{Body, Digest, Module, TimeMs};
 use serde_json::json;
@@ -70,10 +70,10 @@ async fn invalid_module_is_rejected() {
         if bytes.starts_with(b"\0asm") {
             Ok(())
         } else {
-            Err((
-                "module_invalid".to_owned(),
-                "it does not begin like a WASM module".to_owned(),
-            ))
+            Err(InvalidModule {
+                code: "module_invalid",
+                message: "it does not begin like a WASM module".to_owned(),
+            })
         }
     };
     let options = EdgeOptions {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credentials::{Jwts, Plaintext, SecureNetwork, TlsReloader};
-use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, KafkaPort, ObserveOptions, ProgramCheck};
+use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, InvalidModule, KafkaPort, ObserveOptions, ProgramCheck};
 use environment::{Environment, Security};
 use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
@@ -194,9 +194,10 @@ pub async fn assemble(
     let meter = registry.meter();
     let (linked, program_check) = (linked(&registry), program_check(registry.clone()));
     let check = move |module: &[u8]| {
-        registry
-            .check(module)
-            .map_err(|error| (error.code().to_owned(), error.to_string()))
+        registry.check(module).map_err(|error| InvalidModule {
+            code: error.code(),
+            message: error.to_string(),
+        })
     };
     let options = EdgeOptions {
         module_check: Some(Arc::new(check)),

@@ -88,9 +88,9 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), ApiError> 
     let checked = api.run_on_thread("edge-module-check", move || {
         check_bytes(digest, &bytes)?;
         let checked = module_check.map_or(Ok(()), |module_check| module_check(&bytes));
-        checked.map_err(|(code, text)| {
-            let code = Code::from_name(&code).unwrap_or(Code::ModuleInvalid);
-            ApiError::new(code, format!("{text}; the request had no effect"))
+        checked.map_err(|error| {
+            let code = Code::from_name(error.code).unwrap_or(Code::ModuleInvalid);
+            ApiError::new(code, format!("{error}; the request had no effect"))
         })
     });
     let lost = "module validation ended without a result, so the request had no effect: please report this bug";
