@@ -148,7 +148,8 @@ mod tests {
             .collect();
         assert_eq!(pairs, [("resources", "resources"), ("resources", "properties")]);
         let fields = ["/a~1b/0", "/properties"].map(str::to_owned).to_vec();
-        assert_eq!(moves[1].forward, by(MoveProgram::Pick { fields }));
+        assert_eq!(moves[1].forward.key, None);
+        assert_eq!(moves[1].forward.document, Some(MoveProgram::Pick { fields }));
         let contract = Contract {
             moves,
             ..Contract::default()
