@@ -128,4 +128,4 @@ pub use tables::model::moves::{
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
 pub use tables::moves::next_move;
 pub use tables::timers::FAILED_TIMERS;
-pub use wording::{translate, translate_with};
+pub use wording::{translate, translate_about, translate_with};

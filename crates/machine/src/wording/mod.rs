@@ -12,6 +12,18 @@ use templates::TEMPLATES;
 /// The maximum nesting of messages. A message that is nested more deeply is not translated.
 const DEPTH_MAX: usize = 12;
 
+/// Returns the current wording of an application's description. That of the built-in `documents` application is frozen,
+/// because clusters recognize the application by it. Any other description is returned unchanged.
+#[must_use]
+pub fn translate_about(about: &str) -> &str {
+    match about {
+        "Collections of JSON documents, without code of one's own" => {
+            "Collections of JSON documents that need no application code"
+        }
+        _ => about,
+    }
+}
+
 /// Returns the current wording of a frozen message. An unknown message is returned unchanged.
 #[must_use]
 pub fn translate(frozen: &str) -> String {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use client::Admin;
 use client::wire::{ApplicationInfo, CodeSource, IndexSpec, TableSpec, TimersParameters, UsageList, VersionInfo};
 use environment::Environment;
+use machine::translate_about;
 
 use super::{active_version, timers, warnings};
 use crate::cli::connection::ClusterFlags;
@@ -253,17 +254,6 @@ fn describe_version(version: &VersionInfo) -> Vec<String> {
     let streams = manifest.streams.iter().map(|stream| stream.name.clone());
     list("streams", streams.collect());
     lines
-}
-
-/// Returns the description to display. That of the built-in `documents` application identifies it, so its stored text
-/// cannot change.
-fn translate_about(stored: &str) -> &str {
-    match stored {
-        "Collections of JSON documents, without code of one's own" => {
-            "Collections of JSON documents that need no application code"
-        }
-        _ => stored,
-    }
 }
 
 #[cfg(test)]
