@@ -99,13 +99,9 @@ impl Manifest {
             ));
         }
         self.check_counts()?;
-        for name in self
-            .commands
-            .iter()
-            .map(|command| &command.name)
-            .chain(&self.queries)
-            .chain(self.tables.iter().map(|table| &table.name))
-        {
+        let commands = self.commands.iter().map(|command| &command.name);
+        let tables = self.tables.iter().map(|table| &table.name);
+        for name in commands.chain(&self.queries).chain(tables) {
             if !is_name(name) {
                 return refuse(format!(
                     "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
@@ -198,6 +194,6 @@ mod tests {
         assert_eq!(manifest.check(), Ok(()));
         manifest.about = "x".repeat(limits::MANIFEST_BYTES_MAX);
         let refusal = manifest.check().map_err(|error| error.to_string());
-        assert!(refusal.is_err_and(|text| text.contains("the limit of")));
+        assert!(refusal.is_err_and(|text| text.contains(&format!("{} bytes", limits::MANIFEST_BYTES_MAX))));
     }
 }

@@ -11,7 +11,7 @@ use crate::state::machine::{Machine, World};
 use crate::state::system::MODULE_TABLE;
 use crate::{
     Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, Genesis, Index, Level, Module, ModuleChunk,
-    RaiseWithout, ReportDigest, Row, RowHash, Shape, Stop, limits, refused,
+    RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
 };
 
 impl Machine {
@@ -183,21 +183,16 @@ impl Machine {
             return Ok(refused("module_chunk_out_of_order", reason));
         }
         let key = [&chunk.module.0[..], &chunk.at.to_be_bytes()].concat();
-        let row = Row {
-            shape: Shape(0),
-            document: chunk.bytes,
-        };
+        let row = Row::system(chunk.bytes);
         self.position.digest.add(RowHash::of(MODULE_TABLE, &key, &row));
         world.txn.put(MODULE_TABLE, &key, row);
         if end < chunk.bytes_total || Digest::of(&Machine::module_bytes(&*world.txn, chunk.module)?) == chunk.module {
-            self.catalog_mut().modules.insert(
-                chunk.module,
-                Module {
-                    local_bytes: end,
-                    since: time,
-                    ..module
-                },
-            );
+            let module = Module {
+                local_bytes: end,
+                since: time,
+                ..module
+            };
+            self.catalog_mut().modules.insert(chunk.module, module);
             return Ok(Decision::Done { index });
         }
         self.drop_module(chunk.module, world)?;

@@ -105,7 +105,10 @@ impl Machine {
                 ..
             } => {
                 require(tables, application, table)?;
-                scan(context, table, start, end.as_deref(), *limit, *reverse)
+                let limit = (*limit).min(limits::SCAN_ROWS_MAX);
+                let page = context.scan_page(table, start, end.as_deref(), limit, *reverse);
+                let (pairs, more) = page.map_err(read_misuse)?;
+                Ok(ReadValue::Pairs { pairs, more })
             }
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
             Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
@@ -159,21 +162,6 @@ fn require(tables: &Tables<'_>, application: &str, name: &str) -> Result<(), Rea
             known,
         }),
     }
-}
-
-fn scan(
-    context: &mut CommandContext<'_>,
-    table: &str,
-    start: &[u8],
-    end: Option<&[u8]>,
-    limit: usize,
-    reverse: bool,
-) -> Result<ReadValue, ReadError> {
-    let limit = limit.min(limits::SCAN_ROWS_MAX);
-    let (pairs, more) = context
-        .scan_page(table, start, end, limit, reverse)
-        .map_err(read_misuse)?;
-    Ok(ReadValue::Pairs { pairs, more })
 }
 
 fn read_misuse(misuse: Misuse) -> ReadError {

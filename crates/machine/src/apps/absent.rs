@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use super::report::settle_readiness;
 use crate::{
-    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Readiness, Stage,
-    TimeMs, refused,
+    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Stage, TimeMs, refused,
 };
 
 /// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
@@ -18,20 +17,13 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
         .filter(|change| change.stage == Stage::Preparing)?;
     let upgrade = change.upgrade()?;
     // There is no way to know whether an offline node's binary contains a native version.
-    let version = catalog
-        .applications
-        .get(&upgrade.application)?
-        .versions
-        .get(&upgrade.to)?;
+    let application = catalog.applications.get(&upgrade.application)?;
+    let version = application.versions.get(&upgrade.to)?;
     if version.code == Code::Native || !catalog.has(Feature::AbsentVoters) {
         return None;
     }
-    let is_ready = |voter: &NodeId| matches!(change.readiness.get(voter), Some(Readiness::Ready { .. }));
-    let nodes: BTreeSet<NodeId> = catalog
-        .required_voters(id)
-        .into_iter()
-        .filter(|voter| !is_ready(voter))
-        .collect();
+    let mut nodes = catalog.required_voters(id);
+    nodes.retain(|voter| !super::rehearsal::is_ready(change, *voter));
     let is_absent = |voter: &NodeId| down.contains(voter) && !change.readiness.contains_key(voter);
     let is_worth_it = !nodes.is_empty() && nodes.iter().all(is_absent) && leaves_majority(catalog, id, &nodes);
     is_worth_it.then_some(ProceedWithout { change: id, nodes })

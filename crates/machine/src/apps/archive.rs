@@ -199,10 +199,8 @@ impl Machine {
         for name in self.catalog.applications.keys().cloned().collect::<Vec<_>>() {
             let versions = self.catalog.archivable(&name);
             for number in &versions {
-                let row = self.catalog_mut().archive(&name, *number).map(|archived| Row {
-                    shape: Shape(0),
-                    document: archived.to_bytes().into(),
-                });
+                let archived = self.catalog_mut().archive(&name, *number);
+                let row = archived.map(|archived| Row::system(archived.to_bytes()));
                 let key = row_key(&name, number.0.to_string().as_bytes());
                 replace_row(&mut self.position.digest, world.txn, ARCHIVE_TABLE, &key, row)?;
             }

@@ -20,14 +20,8 @@ impl Machine {
         }
         let at = AutomaticRevert { index, position: 0 };
         for id in lifecycle::overdue(&self.catalog, self.position.time) {
-            let safeguards = self
-                .catalog
-                .safeguard_states
-                .get(&id)
-                .map(|safeguard_state| &safeguard_state.safeguards);
-            let within = safeguards
-                .and_then(|safeguards| safeguards.confirm_within_ms)
-                .unwrap_or_default();
+            let safeguards = self.catalog.safeguards(id);
+            let within = safeguards.and_then(|it| it.confirm_within_ms).unwrap_or_default();
             self.trail.clear();
             self.revert_automatically(id, at, Trigger::Unconfirmed, RevertCause::Unconfirmed(within));
             self.position.digest.chain(&self.trail);
@@ -123,10 +117,9 @@ impl Machine {
 
     fn revert_automatically(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
         let time = self.position.time;
-        let safeguard_state = self.catalog.safeguard_states.get(&id);
+        let is_thorough = self.catalog.safeguards(id).is_some_and(|it| it.thorough);
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
-        let cause =
-            Some(cause).filter(|_| safeguard_state.is_some_and(|safeguard_state| safeguard_state.safeguards.thorough));
+        let cause = is_thorough.then_some(cause);
         steps::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.

@@ -7,8 +7,8 @@ use super::steps::{abort, activate, finalize};
 use super::{gc, preconditions};
 use crate::tables::indexes;
 use crate::{
-    Application, ApplicationVersion, Catalog, Code, Contract, Decision, Index, Machine, Manifest, Module,
-    PlanApplication, Safeguards, Shape, Stage, TimeMs, refused,
+    ApplicationVersion, Catalog, Code, Contract, Decision, Index, Machine, Manifest, Module, PlanApplication,
+    Safeguards, Shape, Stage, TimeMs, refused,
 };
 
 /// Activates a version without a change, to simulate what would have happened. Ends any running change of the
@@ -57,8 +57,7 @@ pub(crate) fn force(
         None => forget_contract(catalog, &name, to),
     }
     gc::unretire(catalog, &name, to);
-    let application = catalog.applications.entry(name.clone());
-    let application = application.or_insert_with(Application::planned);
+    let application = catalog.applications.entry(name.clone()).or_default();
     application.versions.insert(to, ApplicationVersion { manifest, code });
     application.reversible = None;
     let table_next = catalog.table_next;

@@ -122,20 +122,15 @@ impl Catalog {
         // A finished conversion left every row in its target shape, and only the active version has written since.
         let whole = conversion.filter(|conversion| conversion.done.is_some() && conversion.failed == 0);
         let mut shapes: BTreeSet<Shape> = remaining.into_iter().collect();
-        match whole {
-            Some(conversion) => {
-                shapes.insert(conversion.to);
-                let now = self
-                    .active_version(name)
-                    .and_then(|version| shape_of(&version.manifest));
-                shapes.extend(now);
-            }
-            None => {
-                let application = self.applications.get(name).into_iter();
-                let so_far = application.flat_map(Application::activated_versions);
-                shapes.extend(so_far.filter_map(|version| shape_of(&version.manifest)));
-                shapes.extend(self.archived_shapes(name, table).map(|(shape, _)| shape));
-            }
+        if let Some(conversion) = whole {
+            shapes.insert(conversion.to);
+            let active = self.active_version(name);
+            shapes.extend(active.and_then(|version| shape_of(&version.manifest)));
+        } else {
+            let application = self.applications.get(name).into_iter();
+            let so_far = application.flat_map(Application::activated_versions);
+            shapes.extend(so_far.filter_map(|version| shape_of(&version.manifest)));
+            shapes.extend(self.archived_shapes(name, table).map(|(shape, _)| shape));
         }
         shapes
     }
@@ -178,23 +173,17 @@ pub(crate) fn unretire(catalog: &mut Catalog, application: &str, version: Versio
 
 /// Checks that a module can be deleted at log time `time`, and returns the rejection otherwise.
 pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, request: &DropModule) -> Result<(), Decision> {
-    let Some(module) = catalog.modules.get(&request.module) else {
-        return Err(refused(
-            "unknown_module",
-            format!("module {} does not exist", request.module),
-        ));
+    let digest = request.module;
+    let Some(module) = catalog.modules.get(&digest) else {
+        return Err(refused("unknown_module", format!("module {digest} does not exist")));
     };
-    if catalog.modules_needed().contains(&request.module) {
-        let reason = format!(
-            "module {} is required by a version that is still in use",
-            request.module
-        );
+    if catalog.modules_needed().contains(&digest) {
+        let reason = format!("module {digest} is required by a version that is still in use");
         return Err(refused("module_needed", reason));
     }
     if !module.is_idle(time) {
         let reason = format!(
-            "module {} was uploaded recently, and may be needed for a change that is about to be planned",
-            request.module
+            "module {digest} was uploaded recently, and may be needed for a change that is about to be planned"
         );
         return Err(refused("module_needed", reason));
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{breaks, preconditions};
 use crate::change::lifecycle;
 use crate::{
-    Application, ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication,
-    PlanWithSafeguards, SafeguardState, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
+    ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication, PlanWithSafeguards,
+    SafeguardState, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
 };
 
 /// Plans an upgrade without safeguards, or rejects it.
@@ -35,10 +35,7 @@ fn plan_with(
         finalize,
     } = plan;
     let (name, to) = (manifest.application.clone(), manifest.version);
-    let application = catalog
-        .applications
-        .entry(name.clone())
-        .or_insert_with(Application::planned);
+    let application = catalog.applications.entry(name.clone()).or_default();
     application.versions.insert(to, ApplicationVersion { manifest, code });
     let from = application.active;
     let what = ChangeEventKind::Planned {
@@ -55,13 +52,8 @@ fn plan_with(
         finalize,
         tables_before: BTreeMap::new(),
     };
-    Decision::Planned(lifecycle::begin(
-        catalog,
-        (index, time),
-        Subject::Application(upgrade),
-        what,
-        "",
-    ))
+    let subject = Subject::Application(upgrade);
+    Decision::Planned(lifecycle::begin(catalog, (index, time), subject, what, ""))
 }
 
 /// Plans an upgrade with safeguards, or rejects it.

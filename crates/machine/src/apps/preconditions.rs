@@ -279,17 +279,14 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         );
         return Err(refused("version_reused", reason));
     }
-    let mut history = application.history.iter();
-    let was_in_force = history.any(|(_, version)| *version == manifest.version);
-    let nothing = Contract::default();
+    let was_in_force = application.was_ever_active(manifest.version);
     let normalized = |contract: Option<&Contract>| {
-        let mut normalized = contract.unwrap_or(&nothing).clone();
+        let mut normalized = contract.cloned().unwrap_or_default();
         // These fields are determined at planning time, so they do not identify the version.
         normalized.transform = None;
-        normalized
-            .schemas
-            .iter_mut()
-            .for_each(|schema| schema.constraints = Digest([0; 32]));
+        for schema in &mut normalized.schemas {
+            schema.constraints = Digest([0; 32]);
+        }
         normalized
     };
     let before = normalized(catalog.contract(name, manifest.version));
@@ -433,20 +430,15 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
         let reason = format!("meter {meter} is not supported at this level: use meter {METER_MAX}");
         return Err(refused("meter_unknown", reason));
     }
-    match catalog.modules.get(module) {
-        Some(here) if here.local_bytes == here.bytes_total => Ok(()),
-        Some(here) => Err(refused(
-            "module_incomplete",
-            format!(
-                "only {} of {} bytes of module {module} have been uploaded: upload the rest first",
-                here.local_bytes, here.bytes_total
-            ),
-        )),
-        None => Err(refused(
-            "module_incomplete",
-            format!("module {module} has not been uploaded: upload it first"),
-        )),
-    }
+    let reason = match catalog.modules.get(module) {
+        Some(here) if here.local_bytes == here.bytes_total => return Ok(()),
+        Some(here) => format!(
+            "only {} of {} bytes of module {module} have been uploaded: upload the rest first",
+            here.local_bytes, here.bytes_total
+        ),
+        None => format!("module {module} has not been uploaded: upload it first"),
+    };
+    Err(refused("module_incomplete", reason))
 }
 
 /// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
@@ -473,9 +465,7 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         }
         let archived = catalog.archived_shapes(&manifest.application, &table.name);
         let written: BTreeSet<Shape> = application
-            .history
-            .iter()
-            .filter_map(|(_, version)| application.versions.get(version))
+            .activated_versions()
             .filter_map(|version| catalog.spec_in(&version.manifest, &table.name))
             .map(|spec| spec.shape)
             .chain(archived.map(|(shape, _)| shape))

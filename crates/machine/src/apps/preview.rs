@@ -164,14 +164,9 @@ fn report_breaking(
         ));
     }
     if broken.is_empty() {
-        checks.push(Check {
-            name: "breaking",
-            verdict: Verdict::Met,
-            what: "no breaking change was found in the manifests or consumer pins, so the given reason is not needed \
-                 and is not stored"
-                .to_owned(),
-            code: None,
-        });
+        let what = "no breaking change was found in the manifests or consumer pins, so the given reason is not needed \
+                    and is not stored";
+        checks.push(verdict("breaking", what, Ok(())));
     }
     let warnings = broken.into_iter();
     checks.extend(warnings.map(|what| warning("breaking", format!("{what} (allowed: {reason})"))));
@@ -181,18 +176,12 @@ fn report_breaking(
 fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let after = &plan.manifest;
     let (old, new) = (before.version, after.version);
-    let queries = removed_names(
-        names(&before.queries, |query| query),
-        names(&after.queries, |query| query),
-    );
+    let queries = removed_names(&before.queries, &after.queries);
     if !queries.is_empty() {
         let what = format!("version {new} removes {queries}, which version {old} provides: those queries will fail");
         checks.push(warning("queries", what));
     }
-    let streams = removed_names(
-        names(&before.streams, |stream| stream),
-        names(&after.streams, |stream| stream),
-    );
+    let streams = removed_names(&before.streams, &after.streams);
     if !streams.is_empty() {
         let what = format!(
             "version {new} no longer emits to {streams}: consumers will receive no further events, and are not \
@@ -282,12 +271,8 @@ fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: 
             ([], _) => continue,
             (served, _) => format!("downcasts continue to serve {}", served.join(", ")),
         };
-        checks.push(Check {
-            name: "event_version",
-            verdict: Verdict::Met,
-            what: format!("the event version of {stream} changes from {before} to {after}: {who}"),
-            code: None,
-        });
+        let what = format!("the event version of {stream} changes from {before} to {after}: {who}");
+        checks.push(verdict("event_version", &what, Ok(())));
     }
 }
 
@@ -318,25 +303,19 @@ fn report_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<C
         let command = before.command(&cast.command);
         command.is_some_and(|command| command.versions.contains(&cast.from))
     };
-    checks.extend(upcasts.filter(sent_now).map(|cast| Check {
-        name: "upcast",
-        verdict: Verdict::Met,
-        what: format!(
-            "clients can still send version {} of command {}: an upcast converts it to version {}",
-            cast.from, cast.command, cast.to
-        ),
-        code: None,
-    }));
+    for Upcast { command, from, to, .. } in upcasts.filter(sent_now) {
+        let what = format!(
+            "clients can still send version {from} of command {command}: an upcast converts it to version {to}"
+        );
+        checks.push(verdict("upcast", &what, Ok(())));
+    }
 }
 
-fn names<'m, T>(all: &'m [T], name: impl Fn(&'m T) -> &'m String) -> BTreeSet<&'m str> {
-    all.iter().map(|one| name(one).as_str()).collect()
-}
-
-/// Returns the names that are in `before` but not in `after`, separated by commas.
-fn removed_names(before: BTreeSet<&str>, after: BTreeSet<&str>) -> String {
-    let gone: Vec<&str> = before.difference(&after).copied().collect();
-    gone.join(", ")
+/// Returns the names that are in `before` but not in `after`, sorted and separated by commas.
+fn removed_names(before: &[String], after: &[String]) -> String {
+    let gone = before.iter().filter(|name| !after.contains(name));
+    let gone: BTreeSet<&str> = gone.map(String::as_str).collect();
+    Vec::from_iter(gone).join(", ")
 }
 
 fn steps(
@@ -383,11 +362,8 @@ fn steps(
         describe_shape_changes(before, manifest)
     );
     if plan.finalize {
-        steps.push(step(
-            "switch",
-            what,
-            "not possible: the change is finalized in the same entry",
-        ));
+        let undo = "not possible: the change is finalized in the same entry";
+        steps.push(step("switch", what, undo));
         return steps;
     }
     let undo = format!(
@@ -402,11 +378,8 @@ fn steps(
         };
         steps.push(step("keep", retained, undo));
     }
-    steps.push(step(
-        "finalize",
-        "when you finalize the change, it can no longer be reverted".into(),
-        "not possible",
-    ));
+    let what = "when you finalize the change, it can no longer be reverted";
+    steps.push(step("finalize", what.into(), "not possible"));
     steps
 }
 
@@ -517,19 +490,12 @@ fn describe_shape_changes(before: &Manifest, after: &Manifest) -> String {
 
 /// Describes the conditions for an automatic revert.
 fn describe_safeguards(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
-    let to = plan.manifest.version;
-    let trap = safeguards.revert_on_trap.then(|| {
-        format!(
-            "at the first command on which version {to} traps and version {} does not",
-            before.version
-        )
-    });
-    let refusals = safeguards.refusals_max.map(|max| {
-        format!(
-            "when version {to} has refused more than {max} commands that version {} would have applied",
-            before.version
-        )
-    });
+    let (from, to) = (before.version, plan.manifest.version);
+    let trap = || format!("at the first command on which version {to} traps and version {from} does not");
+    let trap = safeguards.revert_on_trap.then(trap);
+    let refusals =
+        |max| format!("when version {to} has refused more than {max} commands that version {from} would have applied");
+    let refusals = safeguards.refusals_max.map(refusals);
     let deadline = safeguards.confirm_within_ms.map(|within| {
         let seconds = within.div_ceil(1000);
         format!("unless it is confirmed within {seconds} s of log time")

@@ -17,11 +17,7 @@ impl Machine {
             application: name,
             reason,
         } = remove;
-        let Some(version) = self
-            .catalog
-            .active_version(&name)
-            .map(|version| version.manifest.version)
-        else {
+        let Some(version) = self.catalog.active_version(&name).map(|it| it.manifest.version) else {
             return refused("unknown_application", self.catalog.no_application(&name).message());
         };
         if let Some((id, running, upgrade)) = self.catalog.running_change(&name) {
@@ -120,17 +116,11 @@ impl Machine {
             .filter(|(stream, _)| ours(stream))
             .map(|(stream, end)| (stream.clone(), *end))
             .collect();
-        let consumers: Vec<(String, String)> = self
-            .consumers
-            .shared()
-            .iter()
-            .filter(|(stream, ..)| ours(stream))
-            .map(|(stream, consumer, _)| (stream.to_owned(), consumer.to_owned()))
-            .collect();
-        for (stream, consumer) in consumers {
+        let consumers = self.consumers().clone();
+        for (stream, consumer, _) in consumers.iter().filter(|(stream, ..)| ours(stream)) {
             // This cannot fail, because the consumer was just listed.
-            let _ = self.consumers.remove(&stream, &consumer);
-            self.unpin(&stream, &consumer);
+            let _ = self.consumers.remove(stream, consumer);
+            self.unpin(stream, consumer);
         }
         if !ends.is_empty() {
             self.stream_starts_mut().extend(ends);

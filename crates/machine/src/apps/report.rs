@@ -20,56 +20,42 @@ pub struct Report {
 /// Reports on a change as of log time `now`. A finished or unknown change has no blockers.
 #[must_use]
 pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
-    let Some((change, upgrade)) = catalog
-        .changes
-        .get(&id)
-        .and_then(|change| Some((change, change.upgrade()?)))
-    else {
+    let Some((_, change, upgrade)) = catalog.upgrade_record(id) else {
         return Report::default();
     };
-    match change.stage {
-        Stage::Preparing | Stage::Ready => {}
-        Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => return Report::default(),
+    if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
+        return Report::default();
     }
     let mut blockers = blockers(catalog, id, change, upgrade, now);
     if blockers.is_empty() {
         let since = change.history.last().map_or(now, |event| event.time);
         let moves = moves::blockers(catalog, id).into_iter();
-        blockers.extend(moves.chain(indexes::blockers(catalog, id)).map(|what| Blocker {
+        let kinds = moves.chain(indexes::blockers(catalog, id));
+        blockers.extend(kinds.map(|kind| Blocker {
             node: None,
             since,
-            kind: what,
+            kind,
         }));
     }
     // A rehearsal cannot start before every voter is ready, so its blockers are reported only when there are no others.
     if blockers.is_empty() {
-        let since = catalog.rehearsals.get(&id).and_then(|rehearsal| rehearsal.since);
+        let since = catalog.rehearsals.get(&id).and_then(|it| it.since).unwrap_or(now);
         let rehearsal = super::rehearsal::blockers(catalog, id).into_iter();
         let rehearsal = rehearsal.map(|what| (None, what));
         let data = super::verification::blockers(catalog, id);
-        blockers.extend(rehearsal.chain(data).map(|(node, what)| Blocker {
-            node,
-            since: since.unwrap_or(now),
-            kind: what,
-        }));
+        blockers.extend(rehearsal.chain(data).map(|(node, kind)| Blocker { node, since, kind }));
     }
     let due = blockers.is_empty().then_some(Step::Switch);
     Report { blockers, due }
 }
 
 fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade, now: TimeMs) -> Vec<Blocker> {
-    let planned = change.history.first().map_or(now, |event| event.time);
-    let waited_s = now.0.saturating_sub(planned.0) / 1000;
+    let since = change.history.first().map_or(now, |event| event.time);
+    let waited_s = now.0.saturating_sub(since.0) / 1000;
     let mut blockers: Vec<Blocker> = Vec::new();
-    let mut block = |node, what: BlockerKind| {
-        blockers.push(Blocker {
-            node,
-            since: planned,
-            kind: what,
-        })
-    };
+    let blocker = |node, kind| Blocker { node, since, kind };
     if catalog.voters.is_empty() {
-        block(None, BlockerKind::Voters);
+        blockers.push(blocker(None, BlockerKind::Voters));
     }
     let awaited = catalog.required_voters(id);
     for voter in &awaited {
@@ -88,14 +74,10 @@ fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade,
                 without: catalog.has(Feature::AbsentVoters).then_some(id),
             },
         };
-        block(Some(*voter), what);
+        blockers.push(blocker(Some(*voter), what));
     }
     if blockers.is_empty() && ready_digest(change, &awaited).is_none() {
-        blockers.push(Blocker {
-            node: None,
-            since: planned,
-            kind: BlockerKind::SameModule,
-        });
+        blockers.push(blocker(None, BlockerKind::SameModule));
     }
     blockers
 }

@@ -40,10 +40,8 @@ fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
 fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     let blockers = report(catalog, id, time).blockers;
     if let Some(blocker) = blockers.first() {
-        return Err(refused(
-            "change_blocked",
-            format!("change {id} cannot switch: {}", blocker.kind),
-        ));
+        let reason = format!("change {id} cannot switch: {}", blocker.kind);
+        return Err(refused("change_blocked", reason));
     }
     let missing = || {
         refused(
@@ -52,12 +50,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         )
     };
     let upgrade = catalog.upgrade(id).ok_or_else(missing)?.clone();
-    let Upgrade {
-        application: name,
-        from,
-        to,
-        ..
-    } = &upgrade;
+    let (name, from, to) = (&upgrade.application, &upgrade.from, &upgrade.to);
     let table_next = catalog.table_next;
     let tables_before = activate(catalog, name, index, *to).ok_or_else(missing)?;
     // An installation has no previous version to revert to.
@@ -162,18 +155,14 @@ fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
 
 pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     lifecycle::end(catalog, id, Stage::Finalized);
-    let Upgrade {
-        application: name,
-        from,
-        to,
-        ..
-    } = upgrade_of(catalog, id)?;
-    if let Some(application) = catalog.applications.get_mut(&name) {
+    let upgrade = upgrade_of(catalog, id)?;
+    let name = &upgrade.application;
+    if let Some(application) = catalog.applications.get_mut(name) {
         application.reversible = None;
     }
-    indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
-    conversion::begin(catalog, time, &name, from);
-    Ok(ChangeEventKind::Finalized { to })
+    indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
+    conversion::begin(catalog, time, name, upgrade.from);
+    Ok(ChangeEventKind::Finalized { to: upgrade.to })
 }
 
 fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
@@ -182,18 +171,11 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         catalog.record_event(id, (index, time), ChangeEventKind::Text { text });
     }
     lifecycle::end(catalog, id, Stage::Reverted);
-    let Upgrade {
-        application: name,
-        from,
-        to: reverted,
-        tables_before: tables,
-        ..
-    } = upgrade_of(catalog, id)?;
-    let Some((application, from)) = catalog.applications.get_mut(&name).zip(from) else {
-        return Err(refused(
-            "step_refused",
-            format!("change {id} has no previous version to revert to"),
-        ));
+    let upgrade = upgrade_of(catalog, id)?;
+    let (name, reverted, tables) = (upgrade.application, upgrade.to, upgrade.tables_before);
+    let Some((application, from)) = catalog.applications.get_mut(&name).zip(upgrade.from) else {
+        let reason = format!("change {id} has no previous version to revert to");
+        return Err(refused("step_refused", reason));
     };
     application.active = Some(from);
     let mut gone = std::mem::replace(&mut application.tables, tables);
@@ -223,7 +205,7 @@ pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result
     } = upgrade_of(catalog, id)?;
     let mut forgotten = false;
     if let Some(application) = catalog.applications.get_mut(&name) {
-        if !application.history.iter().any(|(_, version)| *version == to) {
+        if !application.was_ever_active(to) {
             application.versions.remove(&to);
             forgotten = true;
         }

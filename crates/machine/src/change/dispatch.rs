@@ -97,22 +97,9 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
             "that step is not available at this stage"
         }
     };
-    let word = match request.step {
-        Step::Switch => "switch",
-        Step::Finalize => "finalize",
-        Step::Revert => "revert",
-        Step::Abort => "abort",
-        Step::Confirm => "confirm",
-        Step::Approve => "approve",
-    };
-    refused(
-        "step_refused",
-        format!(
-            "cannot {word} change {}, which is {}: {reason}",
-            request.change,
-            change.stage.name()
-        ),
-    )
+    let (word, id, stage) = (request.step.name(), request.change, change.stage.name());
+    let reason = format!("cannot {word} change {id}, which is {stage}: {reason}");
+    refused("step_refused", reason)
 }
 
 /// Reports on a change as of log time `now`. A finished or unknown change has no blockers.

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, SafeguardState, Stage, Subject, TimeMs, limits,
-    refused,
-};
+use crate::{Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, Stage, Subject, TimeMs, limits, refused};
 
 /// Creates the record of a change that the entry at `at` has planned.
 pub(crate) fn begin(
@@ -44,12 +41,9 @@ pub(crate) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEvent
 
 /// Returns the changes whose confirmation deadline has passed at `time`.
 pub(crate) fn overdue(catalog: &Catalog, time: TimeMs) -> Vec<ChangeId> {
-    let overdue = |safeguard_state: &SafeguardState| safeguard_state.deadline.is_some_and(|deadline| deadline <= time);
-    let ids = catalog
-        .safeguard_states
-        .iter()
-        .filter(|(_, safeguard_state)| overdue(safeguard_state));
-    ids.map(|(id, _)| *id).collect()
+    let states = catalog.safeguard_states.iter();
+    let overdue = states.filter(|(_, state)| state.deadline.is_some_and(|deadline| deadline <= time));
+    overdue.map(|(id, _)| *id).collect()
 }
 
 /// Sets a change's stage, and clears its deadline, rehearsal windows and excluded voters. `stage` is a final stage,
@@ -67,12 +61,7 @@ pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
 
 fn forget_oldest(catalog: &mut Catalog) {
     while catalog.changes.len() > limits::CHANGES_RETAINED_MAX {
-        let Some(oldest) = catalog
-            .changes
-            .iter()
-            .find(|(_, change)| change.stage.is_final())
-            .map(|(id, _)| *id)
-        else {
+        let Some((&oldest, _)) = catalog.changes.iter().find(|(_, change)| change.stage.is_final()) else {
             return;
         };
         catalog.changes.remove(&oldest);

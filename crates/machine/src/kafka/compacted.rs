@@ -66,9 +66,8 @@ pub fn records(
         bytes: bytes_max,
         ..Page::STEP
     };
-    Ok(stored(rows, stream, from, page)?
-        .map(|((offset, _), record)| (offset, record))
-        .collect())
+    let records = stored(rows, stream, from, page)?;
+    Ok(records.map(|((offset, _), record)| (offset, record)).collect())
 }
 
 fn stored(
@@ -77,15 +76,9 @@ fn stored(
     from: Offset,
     page: Page,
 ) -> Result<impl Iterator<Item = ((Offset, TimeMs), Record)> + use<>, StateError> {
-    let found = scan(
-        rows,
-        &Kind::Record.key(&[stream.as_bytes(), &[0]]),
-        &from.0.to_be_bytes(),
-        page,
-    )?;
-    Ok(found
-        .into_iter()
-        .map(|(rest, Stored::First { appended, record })| ((Offset(number_in(&rest)), appended), record)))
+    let prefix = Kind::Record.key(&[stream.as_bytes(), &[0]]);
+    let found = scan(rows, &prefix, &from.0.to_be_bytes(), page)?.into_iter();
+    Ok(found.map(|(rest, Stored::First { appended, record })| ((Offset(number_in(&rest)), appended), record)))
 }
 
 fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
@@ -94,11 +87,8 @@ fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
 
 /// Returns the key of the row that stores the newest compacted offset for this record's key.
 fn newest_key(stream: &str, record: &Record) -> Vec<u8> {
-    Kind::Newest.key(&[
-        stream.as_bytes(),
-        &[0],
-        &Digest::of(record.key.as_deref().unwrap_or_default()).0,
-    ])
+    let digest = Digest::of(record.key.as_deref().unwrap_or_default());
+    Kind::Newest.key(&[stream.as_bytes(), &[0], &digest.0])
 }
 
 fn bytes_of(record: &Record) -> u64 {
@@ -146,12 +136,8 @@ impl ApplyContext<'_, '_> {
     /// Compacts one batch of the records before the offset `before`. Each record replaces the older record with the
     /// same key.
     pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
-        let Some(
-            mut extent @ Extent {
-                dirty: Some((from, _)), ..
-            },
-        ) = self.extent(stream)
-        else {
+        let mut extent = self.extent(stream).unwrap_or_default();
+        let Some((from, _)) = extent.dirty else {
             return Ok(());
         };
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
@@ -166,16 +152,10 @@ impl ApplyContext<'_, '_> {
             }
             self.put(&key, &offset)?;
             if record.value.is_none() {
-                let ms = extent
-                    .topic(&catalog)
-                    .and_then(|topic| topic.number(Config::TOMBSTONE_MS));
-                self.expire_in(
-                    ms.unwrap_or(0),
-                    &Expiry::Tombstone {
-                        stream: stream.to_owned(),
-                        offset,
-                    },
-                )?;
+                let topic = extent.topic(&catalog);
+                let ms = topic.and_then(|topic| topic.number(Config::TOMBSTONE_MS));
+                let stream = stream.to_owned();
+                self.expire_in(ms.unwrap_or(0), &Expiry::Tombstone { stream, offset })?;
             }
             extent.dirty = Some((Offset(offset.0 + 1), appended));
         }

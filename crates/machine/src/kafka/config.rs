@@ -92,11 +92,8 @@ pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
             limits::NAME_BYTES_MAX
         ));
     }
-    match CONFIGS
-        .iter()
-        .find(|config| config.name == name)
-        .map(|config| config.values)
-    {
+    let config = CONFIGS.iter().find(|config| config.name == name);
+    match config.map(|config| config.values) {
         Some(Values::AtLeast(min)) if !value.parse::<i64>().is_ok_and(|number| number >= min) => Err(format!(
             "invalid value {value:?} for {name}: expected an integer of at least {min}"
         )),

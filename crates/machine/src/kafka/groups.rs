@@ -86,24 +86,14 @@ impl ApplyContext<'_, '_> {
         let consumers = self.machine.consumers();
         group.metadata.retain(|stream, _| consumers.get(stream, name).is_some());
         let mut moves = OffsetUpdates::new();
-        for Committed {
-            topic,
-            partition,
-            offset,
-            metadata,
-        } in offsets
-        {
-            let source = self
-                .machine
-                .catalog
-                .source(&topic)
-                .ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
-            let stream = source.stream(partition).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
-            self.require(
-                caller,
-                &source.commit_permission(name),
-                Code::TOPIC_AUTHORIZATION_FAILED,
-            )?;
+        let catalog = &self.machine.catalog;
+        for committed in offsets {
+            let unknown = Code::UNKNOWN_TOPIC_OR_PARTITION;
+            let source = catalog.source(&committed.topic).ok_or(unknown)?;
+            let stream = source.stream(committed.partition).ok_or(unknown)?;
+            let permission = source.commit_permission(name);
+            self.require(caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
+            let Committed { offset, metadata, .. } = committed;
             if metadata.is_empty() {
                 group.metadata.remove(&stream)
             } else {
@@ -156,17 +146,12 @@ impl ApplyContext<'_, '_> {
             Some(_) | None => {}
         }
         for (stream, _) in consumers.named(name) {
-            let plain = self
-                .machine
-                .catalog
-                .partition_of(stream)
-                .map(|(topic, _)| Source::Plain(topic));
-            let source = plain.unwrap_or(Source::Stream { stream, version: None });
-            self.require(
-                caller,
-                &source.commit_permission(name),
-                Code::GROUP_AUTHORIZATION_FAILED,
-            )?;
+            let plain = self.machine.catalog.partition_of(stream);
+            let source = plain.map_or(Source::Stream { stream, version: None }, |(topic, _)| {
+                Source::Plain(topic)
+            });
+            let permission = source.commit_permission(name);
+            self.require(caller, &permission, Code::GROUP_AUTHORIZATION_FAILED)?;
         }
         Ok(self.forget_group(name, |_| true)?)
     }
@@ -174,22 +159,12 @@ impl ApplyContext<'_, '_> {
     /// Removes the group if it has expired, and otherwise schedules the next check. Named consumers that the group did
     /// not create are retained.
     pub(super) fn expire_group(&mut self, name: &str, due: TimeMs) -> Result<(), StateError> {
-        let Some(group) = self
-            .machine
-            .kafka
-            .groups
-            .get(name)
-            .filter(|group| group.due == due)
-            .cloned()
-        else {
+        let group = self.machine.kafka.groups.get(name);
+        let Some(group) = group.filter(|group| group.due == due).cloned() else {
             return Ok(());
         };
-        let committed = self
-            .machine
-            .consumers()
-            .named(name)
-            .map(|(_, consumer)| consumer.committed)
-            .max();
+        let consumers = self.machine.consumers().named(name);
+        let committed = consumers.map(|(_, consumer)| consumer.committed).max();
         let left = match committed {
             _ if !group.members.is_empty() => Expiry::RECHECK_MS,
             Some(committed) => self.left_ms(committed.max(group.changed), limits::GROUP_IDLE_MS_MAX),
@@ -211,11 +186,8 @@ impl ApplyContext<'_, '_> {
     }
 
     fn forget_group(&mut self, name: &str, with_offset_in: impl Fn(&str) -> bool) -> Result<(), StateError> {
-        let streams = self
-            .machine
-            .consumers()
-            .named(name)
-            .filter(|(stream, _)| with_offset_in(stream));
+        let consumers = self.machine.consumers().named(name);
+        let streams = consumers.filter(|(stream, _)| with_offset_in(stream));
         let moves = streams.map(|(stream, _)| (stream.to_owned(), None)).collect();
         self.move_consumers(name, moves);
         Arc::make_mut(&mut self.machine.kafka.groups).remove(name);

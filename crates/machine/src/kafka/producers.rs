@@ -142,10 +142,8 @@ impl ApplyContext<'_, '_> {
 
     pub(super) fn expire_producer(&mut self, id: u64) -> Result<(), StateError> {
         let key = Kind::Producer.key(&[&id.to_be_bytes()]);
-        let used = self
-            .get::<Producer>(&key)?
-            .map(|producer| producer.used)
-            .unwrap_or_default();
+        let producer: Option<Producer> = self.get(&key)?;
+        let used = producer.map(|producer| producer.used).unwrap_or_default();
         if let left @ 1.. = self.left_ms(used, limits::PRODUCER_IDLE_MS_MAX) {
             return self.expire_in(left, &Expiry::Producer { id }).map(drop);
         }

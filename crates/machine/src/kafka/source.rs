@@ -102,16 +102,10 @@ impl Catalog {
     /// each event several times.
     #[must_use]
     pub fn topic_names(&self) -> BTreeSet<String> {
-        let mut names: BTreeSet<String> = self
-            .streams()
-            .map(str::to_owned)
-            .chain(self.topics.keys().cloned())
-            .collect();
-        for application in self
-            .applications
-            .keys()
-            .filter(|name| self.active_version(name).is_some())
-        {
+        let streams = self.streams().map(str::to_owned);
+        let mut names: BTreeSet<String> = streams.chain(self.topics.keys().cloned()).collect();
+        let applications = self.applications.keys();
+        for application in applications.filter(|name| self.active_version(name).is_some()) {
             names.extend([format!("{application}{COMMANDS}"), replies_of(application)]);
         }
         for (application, feeds) in &self.feeds {

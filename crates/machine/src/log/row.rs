@@ -11,3 +11,11 @@ pub struct Row {
     pub shape: Shape,
     pub document: Bytes,
 }
+
+impl Row {
+    /// Creates a row of one of the host's own tables, whose documents have no shape.
+    pub(crate) fn system(document: impl Into<Bytes>) -> Row {
+        let (shape, document) = (Shape(0), document.into());
+        Row { shape, document }
+    }
+}

@@ -10,49 +10,32 @@ pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: Update
     }
     let (name, is_voter) = (catalog.node_name(node), catalog.voters.contains(&node));
     let members = &mut catalog.cluster.members;
-    let notes = members.attributes.entry(node).or_default();
-    let refusal = match what {
+    let mut notes = members.attributes.get(&node).cloned().unwrap_or_default();
+    match what {
         MemberUpdate::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
             let detail = format!("the zone name exceeds the limit of {} bytes", limits::ZONE_BYTES_MAX);
-            Some(refused("members_invalid", detail))
-        }
-        MemberUpdate::Zone { name } => {
-            notes.zone = name;
-            None
+            return refused("members_invalid", detail);
         }
         MemberUpdate::Learner { stays: true } if is_voter => {
             let detail = format!("{name} is a voter: demote it with `seachange members demote`");
-            Some(refused("members_invalid", detail))
-        }
-        MemberUpdate::Learner { stays } => {
-            notes.learner = stays;
-            None
-        }
-        MemberUpdate::Drained { is } => {
-            notes.drained = is;
-            None
-        }
-        MemberUpdate::Kafka { address } => {
-            notes.kafka = address;
-            None
-        }
-        MemberUpdate::Named => {
-            notes.named = true;
-            None
+            return refused("members_invalid", detail);
         }
         MemberUpdate::Lead if !is_voter => {
             let detail = format!("{name} is not a voter, so it cannot become the leader");
-            Some(refused("members_invalid", detail))
+            return refused("members_invalid", detail);
         }
-        MemberUpdate::Lead => {
-            members.leadership_request = Some((index, node));
-            None
-        }
-    };
+        MemberUpdate::Zone { name } => notes.zone = name,
+        MemberUpdate::Learner { stays } => notes.learner = stays,
+        MemberUpdate::Drained { is } => notes.drained = is,
+        MemberUpdate::Kafka { address } => notes.kafka = address,
+        MemberUpdate::Named => notes.named = true,
+        MemberUpdate::Lead => members.leadership_request = Some((index, node)),
+    }
+    members.attributes.insert(node, notes);
     members
         .attributes
         .retain(|_, notes| *notes != MemberAttributes::default());
-    refusal.unwrap_or(Decision::Done { index })
+    Decision::Done { index }
 }
 
 impl Catalog {
@@ -65,10 +48,7 @@ impl Catalog {
     /// Returns whether a member is about to be stopped.
     #[must_use]
     pub fn is_drained(&self, node: NodeId) -> bool {
-        self.cluster
-            .members
-            .attributes
-            .get(&node)
-            .is_some_and(|notes| notes.drained)
+        let attributes = self.cluster.members.attributes.get(&node);
+        attributes.is_some_and(|attributes| attributes.drained)
     }
 }

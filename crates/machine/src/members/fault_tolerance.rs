@@ -197,33 +197,24 @@ mod tests {
 
     #[test]
     fn even_voters_and_two_zones_cause_warnings() {
-        let message = |voters, zones: &[&str]| {
+        let cautions = |voters, zones: &[&str]| {
             let tolerance = FaultTolerance::of(&catalog(voters, zones), None, |_| true);
             assert_eq!(
                 FaultTolerance::from_bytes(&tolerance.to_bytes()).as_ref(),
                 Ok(&tolerance)
             );
-            let texts = tolerance
-                .cautions
-                .iter()
-                .map(|caution| caution.to_string().split(':').next().unwrap_or("").to_owned());
-            texts.collect::<Vec<_>>().join("; ")
+            tolerance.cautions
         };
-        assert_eq!(message(3, &[]), "");
-        assert_eq!(message(3, &["x", "y", "z"]), "");
-        assert_eq!(
-            message(3, &["x", "y", "x"]),
-            "if zone x is lost, the remaining voters have no quorum"
-        );
-        assert_eq!(message(4, &[]), "the number of voters is even");
-        let halves = FaultTolerance::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
-        assert!(
-            halves[0]
-                .to_string()
-                .contains("separates node 1 and node 3 from node 2 and node 4"),
-            "{}",
-            halves[0]
-        );
+        assert_eq!(cautions(3, &[]), []);
+        assert_eq!(cautions(3, &["x", "y", "z"]), []);
+        assert_eq!(cautions(3, &["x", "y", "x"]), [Caution::Zone { zone: "x".into() }]);
+        assert!(matches!(cautions(4, &[])[..], [Caution::Halves { .. }]));
+        let halves = cautions(4, &["x", "y", "x", "y"]);
+        let Caution::Halves { one, other } = &halves[0] else {
+            panic!("{halves:?}")
+        };
+        let ids = [one, other].map(|side| side.iter().map(|named| named.node.0).collect::<Vec<_>>());
+        assert_eq!(ids, [[1, 3], [2, 4]]);
         assert_eq!(halves.len(), 3);
     }
 

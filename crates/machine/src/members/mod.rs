@@ -64,25 +64,15 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
     }
     let after = request.after(catalog);
     catalog.expect(&request.options.expected);
-    let PlanMembers {
-        before,
-        reason,
-        options: beside,
-        ..
-    } = request;
+    let (before, reason, beside) = (request.before, request.reason, request.options);
     let names = |ids: BTreeSet<NodeId>| -> Vec<NamedNode> { ids.into_iter().map(|id| catalog.named(id)).collect() };
     let what = ChangeEventKind::MembersPlanned {
         added: names(&after - &catalog.voters),
         removed: names(&(&(&catalog.voters - &after) - &beside.demoted) | &beside.dropped),
     };
     catalog.cluster.members.options = beside;
-    Decision::Planned(lifecycle::begin(
-        catalog,
-        at,
-        Subject::Members(Roster { before, after }),
-        what,
-        &reason,
-    ))
+    let subject = Subject::Members(Roster { before, after });
+    Decision::Planned(lifecycle::begin(catalog, at, subject, what, &reason))
 }
 
 fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
@@ -118,12 +108,7 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
 }
 
 fn check_options(catalog: &Catalog, after: &BTreeSet<NodeId>, options: &MembershipOptions) -> Result<(), String> {
-    let MembershipOptions {
-        demoted,
-        dropped,
-        direction: way,
-        ..
-    } = options;
+    let MembershipOptions { demoted, dropped, .. } = options;
     let others = &catalog.voters - after;
     if let Some(node) = demoted.difference(&others).next() {
         let name = catalog.node_name(*node);
@@ -137,7 +122,7 @@ fn check_options(catalog: &Catalog, after: &BTreeSet<NodeId>, options: &Membersh
         return Err(format!("{name} is not a learner"));
     }
     let differ = after.symmetric_difference(&catalog.voters).count();
-    if *way == PlanDirection::OneStep && differ != 1 {
+    if options.direction == PlanDirection::OneStep && differ != 1 {
         return Err(format!(
             "the plan changes {differ} voters, but a single step can safely change only one, because the old and new \
              quorums must overlap: omit --one-step"
@@ -219,14 +204,9 @@ pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Rep
             node: catalog.named(*id),
         },
     };
-    Report {
-        blockers: match change.stage {
-            Stage::Preparing | Stage::Ready if waits => new.map(blocker).collect(),
-            Stage::Preparing | Stage::Ready => Vec::new(),
-            Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => Vec::new(),
-        },
-        due: None,
-    }
+    let is_blocked = waits && matches!(change.stage, Stage::Preparing | Stage::Ready);
+    let blockers = new.filter(|_| is_blocked).map(blocker).collect();
+    Report { blockers, due: None }
 }
 
 impl Catalog {

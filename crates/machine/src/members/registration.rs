@@ -2,7 +2,7 @@
 
 use super::{newcomers, recovery};
 use crate::state::system::TABLE_FIRST;
-use crate::{Body, Catalog, Decision, Genesis, Index, Level, Node, NodeId, RegisterNode, TimeMs, limits, refused};
+use crate::{Body, Catalog, Decision, Genesis, Index, Level, NodeId, RegisterNode, TimeMs, limits, refused};
 
 /// Initializes the cluster and registers its founding node.
 pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {
@@ -15,12 +15,8 @@ pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {
 }
 
 pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decision {
-    let known = catalog
-        .cluster
-        .nodes
-        .iter()
-        .find(|(_, node)| node.nonce == register.nonce)
-        .map(|(id, _)| *id);
+    let mut nodes = catalog.cluster.nodes.iter();
+    let known = nodes.find_map(|(id, node)| (node.nonce == register.nonce).then_some(*id));
     let texts = [
         &register.name,
         &register.peer_address,
@@ -53,25 +49,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
     if known.is_none() {
         catalog.cluster.node_next.0 += 1;
     }
-    let RegisterNode {
-        nonce,
-        name,
-        peer_address,
-        http_address,
-        level_max,
-        binary,
-    } = register;
-    catalog.cluster.nodes.insert(
-        id,
-        Node {
-            nonce,
-            name,
-            peer_address,
-            http_address,
-            level_max,
-            binary,
-        },
-    );
+    catalog.cluster.nodes.insert(id, register.into());
     Decision::Registered(id)
 }
 

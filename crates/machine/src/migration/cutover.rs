@@ -136,16 +136,12 @@ fn hand_over(catalog: &mut Catalog, index: Index, time: TimeMs, request: HandOve
                 "the fence was lifted before the handover, so this cluster is still serving: start the takeover again";
             refused("fence_lifted", reason)
         }
-        (HandoverStep::Reopen, _) => not_elsewhere(),
+        (HandoverStep::Reopen, _) => refused(
+            "handover_invalid",
+            "this cluster has not handed over to another cluster, or is already taking over again (abort that takeover \
+             first)",
+        ),
     }
-}
-
-fn not_elsewhere() -> Decision {
-    refused(
-        "handover_invalid",
-        "this cluster has not handed over to another cluster, or is already taking over again (abort that takeover \
-         first)",
-    )
 }
 
 fn announce(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<String>) -> Decision {

@@ -43,25 +43,15 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
 /// Updates a running migration, or rejects the request.
 pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigration) -> Decision {
     let Some(migration) = catalog.migration_mut(request.change) else {
-        return refused(
-            "unknown_change",
-            format!("migration {} is not in progress", request.change),
-        );
+        let reason = format!("migration {} is not in progress", request.change);
+        return refused("unknown_change", reason);
     };
-    let ControlMigration {
-        paused,
-        rate,
-        skip,
-        source_error,
-        ..
-    } = request;
+    let ControlMigration { paused, rate, skip, .. } = request;
     if rate == Some(0) {
-        return refused(
-            "migration_invalid",
-            "the rate must be at least 1 row per second; to stop temporarily, pause the migration",
-        );
+        let reason = "the rate must be at least 1 row per second; to stop temporarily, pause the migration";
+        return refused("migration_invalid", reason);
     }
-    if let Some(source_error) = source_error {
+    if let Some(source_error) = request.source_error {
         migration.source_error = source_error;
         let end = migration.source_error.floor_char_boundary(limits::REASON_BYTES_MAX);
         migration.source_error.truncate(end);
@@ -117,12 +107,10 @@ fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
         migration.tables.iter().map(|one| one.written).sum(),
     );
     catalog.record_event(id, at, ChangeEventKind::MigrationComplete { rows, follows });
-    if follows {
-        if let Some(change) = catalog.changes.get_mut(&id) {
-            change.stage = Stage::Ready;
-        }
-    } else {
-        lifecycle::end(catalog, id, Stage::Finalized)
+    if !follows {
+        lifecycle::end(catalog, id, Stage::Finalized);
+    } else if let Some(change) = catalog.changes.get_mut(&id) {
+        change.stage = Stage::Ready;
     }
 }
 
@@ -144,14 +132,8 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
             },
         },
     };
-    Report {
-        blockers: if change.stage.is_final() {
-            Vec::new()
-        } else {
-            ahead.map(blocker).collect()
-        },
-        due: None,
-    }
+    let blockers = ahead.filter(|_| !change.stage.is_final()).map(blocker).collect();
+    Report { blockers, due: None }
 }
 
 impl Catalog {

@@ -55,13 +55,8 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     let what = ChangeEventKind::SecurityPlanned {
         description: security_change.to_string(),
     };
-    Decision::Planned(lifecycle::begin(
-        catalog,
-        at,
-        Subject::Security(security_change),
-        what,
-        "",
-    ))
+    let subject = Subject::Security(security_change);
+    Decision::Planned(lifecycle::begin(catalog, at, subject, what, ""))
 }
 
 /// Moves the running security change between `Preparing` and `Ready`.
@@ -89,16 +84,12 @@ fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Block
             Some(Readiness::Failed { reason }) => reason.clone(),
             None => String::new(),
         };
-        let what = BlockerKind::Secured {
+        let kind = BlockerKind::Secured {
             node: catalog.named(node),
             reason,
         };
         let node = Some(node);
-        Some(Blocker {
-            node,
-            since,
-            kind: what,
-        })
+        Some(Blocker { node, since, kind })
     });
     waits.collect()
 }

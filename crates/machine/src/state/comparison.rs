@@ -51,10 +51,7 @@ impl Comparison {
                 *counts.entry((digest.rows, digest.history)).or_default() += 1;
             }
         }
-        let (rows, history) = counts
-            .into_iter()
-            .find(|(_, count)| count * 2 > voters.len())
-            .map(|(digest, _)| digest)?;
+        let ((rows, history), _) = counts.into_iter().find(|(_, count)| count * 2 > voters.len())?;
         Some(StateDigest { rows, history })
     }
 

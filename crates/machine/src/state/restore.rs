@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::system::CATALOG_KEY;
 use crate::log::codec::Codec;
 use crate::{
-    Catalog, ClusterId, Feature, Level, MemberCatalog, Node, NodeId, RegisterNode, Row, SYSTEM_TABLE, Stage,
-    StateError, Subject, TableId,
+    Catalog, ClusterId, Feature, Level, MemberCatalog, NodeId, RegisterNode, Row, SYSTEM_TABLE, Stage, StateError,
+    Subject, TableId,
 };
 
 /// Returns the cluster's level, if this is the row that stores the catalog.
@@ -47,19 +47,7 @@ pub fn restore_row(
     let node = catalog.cluster.node_next;
     let own = std::mem::replace(&mut catalog.cluster.id, cluster);
     catalog.cluster.node_next.0 += 1;
-    let founder = founder.clone();
-    catalog.cluster.nodes = [(
-        node,
-        Node {
-            nonce: founder.nonce,
-            name: founder.name,
-            peer_address: founder.peer_address,
-            http_address: founder.http_address,
-            level_max: founder.level_max,
-            binary: founder.binary,
-        },
-    )]
-    .into();
+    catalog.cluster.nodes = [(node, founder.clone().into())].into();
     catalog.voters = BTreeSet::from([node]);
     catalog.learners = BTreeSet::new();
     catalog.cluster.members = MemberCatalog::default();

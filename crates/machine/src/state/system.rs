@@ -1,9 +1,7 @@
 //! The reserved tables, and the rows of the system table.
 
-use bytes::Bytes;
-
 use crate::log::codec::Codec;
-use crate::{Row, Shape, StateError, StateRead, StateTxn, TableId};
+use crate::{Row, StateError, StateRead, StateTxn, TableId};
 
 /// The table of the state machine's own rows.
 pub const SYSTEM_TABLE: TableId = TableId(0);
@@ -34,21 +32,12 @@ pub(crate) const CATALOG_KEY: &[u8] = b"catalog";
 pub(crate) const POSITION_KEY: &[u8] = b"position";
 
 pub(crate) fn put_system(txn: &mut dyn StateTxn, key: &[u8], bytes: Vec<u8>) {
-    txn.put(
-        SYSTEM_TABLE,
-        key,
-        Row {
-            shape: Shape(0),
-            document: Bytes::from(bytes),
-        },
-    );
+    txn.put(SYSTEM_TABLE, key, Row::system(bytes));
 }
 
 pub(crate) fn system_row<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
-    match rows.get(SYSTEM_TABLE, key)? {
-        Some(row) => decode(key, &row.document).map(Some),
-        None => Ok(None),
-    }
+    let row = rows.get(SYSTEM_TABLE, key)?;
+    row.map(|row| decode(key, &row.document)).transpose()
 }
 
 /// Returns the system rows under `prefix`, each with the number that follows the prefix in its key.

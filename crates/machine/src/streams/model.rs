@@ -135,9 +135,7 @@ impl ConsumerStore {
             );
             return Err(("too_many_consumers", reason));
         }
-        let consumer = Consumer { offset, committed: now };
-        Arc::make_mut(&mut self.shared).insert(stream, name, consumer);
-        self.dirty.insert((stream.to_owned(), name.to_owned()));
+        self.put(stream, name, Consumer { offset, committed: now });
         Ok(())
     }
 
@@ -184,24 +182,18 @@ impl ConsumerStore {
     /// Loads all consumers from the system table.
     pub(crate) fn load(rows: &dyn StateRead) -> Result<ConsumerStore, StateError> {
         let mut consumers = Consumers::default();
-        let mut failed = None;
+        let mut decoded = Ok(());
         rows.scan(SYSTEM_TABLE, CONSUMER_PREFIX, None, false, &mut |key, row| {
             let Some(rest) = key.strip_prefix(CONSUMER_PREFIX) else {
                 return false;
             };
-            match read_row(key, rest, row) {
-                Ok((stream, name, consumer)) => consumers.insert(stream, name, consumer),
-                Err(error) => failed = Some(error),
-            }
-            failed.is_none()
+            decoded = read_row(key, rest, row).map(|(stream, name, consumer)| consumers.insert(stream, name, consumer));
+            decoded.is_ok()
         })?;
-        match failed {
-            Some(error) => Err(error),
-            None => Ok(ConsumerStore {
-                shared: Arc::new(consumers),
-                dirty: BTreeSet::new(),
-            }),
-        }
+        decoded.map(|()| ConsumerStore {
+            shared: Arc::new(consumers),
+            dirty: BTreeSet::new(),
+        })
     }
 }
 

@@ -47,10 +47,7 @@ impl Catalog {
     /// Returns the event version in which the active application version emits to a stream.
     #[must_use]
     pub fn event_version(&self, stream: &str) -> u16 {
-        let application = application_of(stream);
-        let contract = self
-            .active_version(application)
-            .and_then(|version| self.contract(application, version.manifest.version));
+        let contract = self.active_contract(application_of(stream));
         contract.map_or(EVENT_VERSION_FIRST, |contract| contract.events.version_of(stream))
     }
 

@@ -19,8 +19,7 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
     let Some(application) = catalog.applications.get(name) else {
         return;
     };
-    let active = application.active.and_then(|number| application.versions.get(&number));
-    let Some(now) = active.map(|version| &version.manifest) else {
+    let Some(now) = catalog.active_version(name).map(|version| &version.manifest) else {
         return;
     };
     let earlier = catalog.conversions.get(name);

@@ -83,6 +83,13 @@ record!(Upcast {
     program
 });
 
+impl Upcast {
+    fn describe(&self) -> String {
+        let Upcast { command, from, to, .. } = self;
+        format!("the upcast of command {command} from version {from} to {to}")
+    }
+}
+
 impl Contract {
     /// Returns whether the contract declares nothing.
     #[must_use]
@@ -124,18 +131,7 @@ impl Contract {
 
     /// Returns every jq program, each with a human-readable description.
     pub fn programs(&self) -> impl Iterator<Item = (String, &str)> {
-        let upcasts = self.upcasts.iter().map(|cast| {
-            let Upcast {
-                command,
-                from,
-                to,
-                program,
-            } = cast;
-            (
-                format!("the upcast of command {command} from version {from} to {to}"),
-                program.as_str(),
-            )
-        });
+        let upcasts = self.upcasts.iter().map(|cast| (cast.describe(), cast.program.as_str()));
         let conditions = self.differences.iter().filter_map(DeclaredDifference::program);
         let moves = self.moves.iter().flat_map(TableMove::programs);
         upcasts.chain(self.events.programs()).chain(conditions).chain(moves)
@@ -166,28 +162,16 @@ impl Contract {
     /// # Errors
     /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
-        let differences = if self.differences.is_empty() {
-            // Do not count an empty list's length byte, so that older contracts have the same size as before.
-            0
-        } else {
-            self.differences.to_bytes().len()
-        };
-        let indexes = if self.indexes.is_empty() {
-            0
-        } else {
-            self.indexes.to_bytes().len()
-        };
-        let moves = if self.moves.is_empty() {
-            0
-        } else {
-            self.moves.to_bytes().len()
-        };
+        // Do not count an empty list's length byte, so that older contracts have the same size as before.
+        fn optional_bytes<T: Codec>(list: &Vec<T>) -> usize {
+            if list.is_empty() { 0 } else { list.to_bytes().len() }
+        }
         let bytes = self.of_commands().to_bytes().len()
             + self.events.to_bytes().len()
             + self.schemas.to_bytes().len()
-            + differences
-            + indexes
-            + moves
+            + optional_bytes(&self.differences)
+            + optional_bytes(&self.indexes)
+            + optional_bytes(&self.moves)
             + self.config.len();
         if bytes > limits::CONTRACT_BYTES_MAX {
             return Err(Error(format!(
@@ -248,15 +232,11 @@ impl Contract {
         if self.upcasts_of(manifest, command, *version).is_none() {
             return refuse("that version is not accepted, either directly or through an upcast");
         }
-        match self
-            .schemas
-            .iter()
-            .filter(|other| other.command == *command && other.version == *version)
-            .count()
-        {
-            1 => Ok(()),
-            _ => refuse("another schema is declared for the same version"),
+        let same = |other: &&CommandSchema| other.command == *command && other.version == *version;
+        if self.schemas.iter().filter(same).count() > 1 {
+            return refuse("another schema is declared for the same version");
         }
+        Ok(())
     }
 
     fn check_differences(&self) -> Result<(), Error> {
@@ -272,11 +252,7 @@ impl Contract {
 
     fn check_upcast(&self, manifest: &Manifest, cast: &Upcast) -> Result<(), Error> {
         let Upcast { command, from, to, .. } = cast;
-        let refuse = |reason: String| {
-            Err(Error(format!(
-                "the upcast of command {command} from version {from} to {to}: {reason}"
-            )))
-        };
+        let refuse = |reason: String| Err(Error(format!("{}: {reason}", cast.describe())));
         let Some(spec) = manifest.command(command) else {
             return refuse("the command is not listed under `commands`".to_owned());
         };
@@ -363,12 +339,12 @@ mod tests {
         let at: Expected = "reply:transfer/fee".parse().unwrap();
         assert_eq!(check(with(limits::EXPECTED_MAX, &at, ".new == 1")), Ok(()));
         let many = check(with(limits::EXPECTED_MAX + 1, &at, ""));
-        assert!(many.is_err_and(|reason| reason.contains("the limit of")));
+        assert!(many.is_err_and(|reason| reason.contains(&format!("{} expected", limits::EXPECTED_MAX + 1))));
         let unfit = Expected {
             name: String::new(),
             ..at.clone()
         };
-        assert!(check(with(1, &unfit, "")).is_err_and(|reason| reason.contains("not a valid expected difference")));
+        assert!(check(with(1, &unfit, "")).is_err_and(|reason| reason.contains(&unfit.to_string())));
         // Only a difference with a condition has a program, and needs the transform application.
         let count = |when| with(1, &at, when).programs().count();
         assert_eq!((count(""), count("true")), (0, 1));
@@ -402,7 +378,7 @@ mod tests {
         message(&[(2, 4)], "also accepted directly");
         message(&[(1, 1)], "lower than the target");
         message(&[(0, 2)], "lower than the target");
-        message(&[(1, 3)], "does not end at an accepted");
+        message(&[(1, 3)], "(accepted: [");
         message(&[(1, 2), (1, 4)], "same source version");
         message(&[(3, 4), (5, 2)], "lower than the target");
         let mut other = contract(&[(1, 2)]);
@@ -410,7 +386,7 @@ mod tests {
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("not listed under"))
+                .is_err_and(|error| error.0.contains("`commands`"))
         );
         other = contract(&[(1, 2)]);
         other.upcasts[0].program = " ".into();
@@ -423,7 +399,7 @@ mod tests {
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("the limit of"))
+                .is_err_and(|error| error.0.contains(&format!("{} bytes", limits::CONTRACT_BYTES_MAX)))
         );
         let schema = |version| CommandSchema {
             command: "transfer".into(),
@@ -442,11 +418,12 @@ mod tests {
         assert_eq!(with(&[1, 2]), Ok(()));
         assert!(with(&[3]).is_err_and(|reason| reason.contains("is not accepted")));
         assert!(with(&[2, 2]).is_err_and(|reason| reason.contains("another schema")));
-        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|reason| reason.contains("the limit of")));
+        let too_many = format!("{} upcasts", limits::MANIFEST_ITEMS_MAX + 1);
+        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|reason| reason.contains(&too_many)));
         let many: Vec<(u16, u16)> = (10..=10 + limits::MANIFEST_ITEMS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
-        message(&many, "the limit of");
+        message(&many, &too_many);
         let long: Vec<(u16, u16)> = (10..=10 + limits::UPCASTS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();

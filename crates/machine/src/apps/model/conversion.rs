@@ -59,9 +59,7 @@ record!(Unconverted { key, reason });
 impl Unconverted {
     /// Creates a record, truncating the reason, which may come from the application and have any length.
     pub(crate) fn new(key: Bytes, mut why: String) -> Unconverted {
-        let max = limits::SAMPLE_BYTES_MAX.min(why.len());
-        let end = (0..=max).rev().find(|end| why.is_char_boundary(*end));
-        why.truncate(end.unwrap_or(0));
+        why.truncate(why.floor_char_boundary(limits::SAMPLE_BYTES_MAX));
         Unconverted { key, reason: why }
     }
 }

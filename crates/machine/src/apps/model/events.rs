@@ -204,21 +204,21 @@ mod tests {
         message(&contract(0, &[]), "at least 1");
         message(&contract(3, &[(3, 3)]), "lower than the source");
         message(&contract(3, &[(3, 0)]), "lower than the source");
-        message(&contract(3, &[(4, 1)]), "higher than the emitted");
+        message(&contract(3, &[(4, 1)]), "`event_version`");
         message(&contract(3, &[(3, 1), (3, 2)]), "same source version");
         let mut other = contract(3, &[(3, 1)]);
         other.downcasts[0].stream = "ledger.none".into();
-        message(&other, "not listed under");
+        message(&other, "`streams`");
         other = contract(3, &[]);
         other.versions.insert("ledger.none".into(), 2);
-        message(&other, "not listed under");
+        message(&other, "`streams`");
         let long: Vec<(u16, u16)> = (1..=1 + limits::UPCASTS_MAX as u16).map(|to| (to + 1, to)).collect();
-        message(&contract(100, &long), "downcasts, which exceeds");
+        message(&contract(100, &long), &format!("{} downcasts", limits::UPCASTS_MAX + 1));
         let many = (0..=limits::MANIFEST_ITEMS_MAX).map(|number| (number.to_string(), 2));
         let many = EventContract {
             versions: many.collect(),
             downcasts: vec![],
         };
-        message(&many, "exceed the limit");
+        message(&many, &format!("{} event", limits::MANIFEST_ITEMS_MAX + 1));
     }
 }

@@ -67,55 +67,31 @@ impl Codec for Safeguards {
             contract,
             thorough,
         } = self;
-        let promises = |has: fn(&Contract) -> bool| contract.as_deref().is_some_and(has);
-        let some = [
-            confirm_within_ms.is_some(),
-            *revert_on_trap,
-            refusals_max.is_some(),
-            allow_breaking.is_some(),
-            rehearse.is_some(),
-            *verify_data,
-            contract.is_some(),
-            promises(|contract| !contract.events.is_empty()),
-            promises(|contract| !contract.schemas.is_empty()),
-            promises(|contract| !contract.differences.is_empty()),
-            *thorough,
-            promises(|contract| !contract.indexes.is_empty()),
-            promises(|contract| !contract.moves.is_empty()),
-            promises(|contract| !contract.config.is_empty()),
-            promises(|contract| !contract.internal.is_empty()),
+        let nothing = Contract::default();
+        let parts = contract.as_deref().unwrap_or(&nothing);
+        let fields = [
+            (1, confirm_within_ms.as_ref().map(Codec::to_bytes)),
+            (2, revert_on_trap.then(Vec::new)),
+            (3, refusals_max.as_ref().map(Codec::to_bytes)),
+            (4, allow_breaking.as_ref().map(Codec::to_bytes)),
+            (5, rehearse.as_ref().map(Codec::to_bytes)),
+            (6, verify_data.then(Vec::new)),
+            (7, contract.as_ref().map(|contract| contract.of_commands().to_bytes())),
+            (8, unless_default(&parts.events)),
+            (9, unless_default(&parts.schemas)),
+            (10, unless_default(&parts.differences)),
+            (11, thorough.then(Vec::new)),
+            (12, unless_default(&parts.indexes)),
+            (13, unless_default(&parts.moves)),
+            (14, unless_default(&parts.config)),
+            (15, unless_default(&parts.internal)),
         ];
-        put_varint(some.into_iter().map(u64::from).sum(), out);
-        if let Some(within) = confirm_within_ms {
-            put_varint(1, out);
-            put_varint(*within, out);
-        }
-        if *revert_on_trap {
-            put_varint(2, out);
-        }
-        if let Some(max) = refusals_max {
-            put_varint(3, out);
-            put_varint(*max, out);
-        }
-        if let Some(reason) = allow_breaking {
-            put_varint(4, out);
-            reason.encode(out);
-        }
-        if let Some(plan) = rehearse {
-            put_varint(5, out);
-            plan.encode(out);
-        }
-        if *verify_data {
-            put_varint(6, out);
-        }
-        if let Some(contract) = contract {
-            encode_contract(contract, out);
-        }
-        if *thorough {
-            put_varint(11, out);
-        }
-        if let Some(contract) = contract {
-            encode_later_parts(contract, out);
+        put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
+        for (tag, bytes) in fields {
+            if let Some(bytes) = bytes {
+                put_varint(tag, out);
+                out.extend(bytes);
+            }
         }
     }
 
@@ -148,42 +124,9 @@ impl Codec for Safeguards {
     }
 }
 
-/// Encodes the parts of a contract with tags 7 to 10.
-fn encode_contract(contract: &Contract, out: &mut Vec<u8>) {
-    put_varint(7, out);
-    contract.of_commands().encode(out);
-    if !contract.events.is_empty() {
-        put_varint(8, out);
-        contract.events.encode(out);
-    }
-    if !contract.schemas.is_empty() {
-        put_varint(9, out);
-        contract.schemas.encode(out);
-    }
-    if !contract.differences.is_empty() {
-        put_varint(10, out);
-        contract.differences.encode(out);
-    }
-}
-
-/// Encodes the parts of a contract with tags from 12.
-fn encode_later_parts(contract: &Contract, out: &mut Vec<u8>) {
-    if !contract.indexes.is_empty() {
-        put_varint(12, out);
-        contract.indexes.encode(out);
-    }
-    if !contract.moves.is_empty() {
-        put_varint(13, out);
-        contract.moves.encode(out);
-    }
-    if !contract.config.is_empty() {
-        put_varint(14, out);
-        contract.config.encode(out);
-    }
-    if !contract.internal.is_empty() {
-        put_varint(15, out);
-        contract.internal.encode(out);
-    }
+/// Encodes a part of a contract. Returns `None` if the part is empty, and is therefore omitted.
+fn unless_default<T: Codec + Default + PartialEq>(part: &T) -> Option<Vec<u8>> {
+    (*part != T::default()).then(|| part.to_bytes())
 }
 
 /// The safeguards of a change, and their current state.

@@ -33,14 +33,9 @@ impl Usage {
     }
 
     fn key(&self) -> Vec<u8> {
-        let Usage {
-            application,
-            command,
-            version,
-            ..
-        } = self;
         // Names contain no slash, so keys are unique.
-        [USAGE_PREFIX, format!("{application}/{command}/{version}").as_bytes()].concat()
+        let name = format!("{}/{}/{}", self.application, self.command, self.version);
+        [USAGE_PREFIX, name.as_bytes()].concat()
     }
 }
 
@@ -61,25 +56,16 @@ pub(crate) struct UsageStore {
 impl UsageStore {
     pub(crate) fn load(rows: &dyn StateRead) -> Result<UsageStore, StateError> {
         let mut usage = UsageStore::default();
-        let mut failed = None;
+        let mut decoded = Ok(());
         rows.scan(SYSTEM_TABLE, USAGE_PREFIX, None, false, &mut |key, row| {
             if !key.starts_with(USAGE_PREFIX) {
                 return false;
             }
-            match Usage::from_bytes(&row.document) {
-                Ok(one) => drop(usage.totals.insert(key.to_vec(), one)),
-                Err(error) => {
-                    failed = Some(StateError::Damaged(format!(
-                        "a command usage counter cannot be decoded: {error}"
-                    )))
-                }
-            }
-            failed.is_none()
+            decoded = Usage::from_bytes(&row.document).map(|one| drop(usage.totals.insert(key.to_vec(), one)));
+            decoded.is_ok()
         })?;
-        match failed {
-            Some(error) => Err(error),
-            None => Ok(usage),
-        }
+        decoded.map_err(|error| StateError::Damaged(format!("a command usage counter cannot be decoded: {error}")))?;
+        Ok(usage)
     }
 
     /// Counts a command. The active version must accept it, so that the manifests bound the number of counters.
@@ -139,16 +125,8 @@ impl UsageStore {
     /// Removes an application's usage counts.
     pub(crate) fn forget(&mut self, application: &str) {
         self.flush_recent();
-        let keys: Vec<_> = self
-            .totals
-            .iter()
-            .filter(|(_, one)| one.application == application)
-            .collect();
-        let keys: Vec<Vec<u8>> = keys.into_iter().map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            self.totals.remove(&key);
-            self.dirty.insert(key);
-        }
+        let removed = self.totals.extract_if(.., |_, one| one.application == application);
+        self.dirty.extend(removed.map(|(key, _)| key));
     }
 
     /// Returns the keys and values of the rows that have changed since the last call. The value of a removed count is

@@ -183,12 +183,7 @@ fn convert_to_previous<'a>(
 ) -> Result<(TrialResult, Vec<LossyDocument>), Stop> {
     let tables = context.tables();
     let mut lossy = Vec::new();
-    let mut end = TrialResult {
-        events: Vec::new(),
-        rows: BTreeMap::new(),
-        schedule: Schedule::default(),
-        outcome,
-    };
+    let mut end = without_effects(outcome);
     if !matches!(end.outcome, Outcome::Applied(_)) {
         return Ok((end, lossy));
     }
@@ -197,7 +192,7 @@ fn convert_to_previous<'a>(
         Err(TransformError::Stop(stop)) => return Err(stop),
         Err(TransformError::Failed(detail)) => {
             let failure = Failure::new(FailureCode::CastFailed, detail.to_string());
-            return Ok((failed(failure), Vec::new()));
+            return Ok((without_effects(Outcome::Failed(failure)), Vec::new()));
         }
     };
     let moving = tables.moving();
@@ -225,7 +220,7 @@ fn convert_to_previous<'a>(
         let down = match context.convert(before, name, key, &row.document, row.shape, old.shape) {
             Ok(down) => down,
             Err(Misuse::Stop(stop)) => return Err(stop),
-            Err(Misuse::Failed(failure)) => return Ok((failed(failure), Vec::new())),
+            Err(Misuse::Failed(failure)) => return Ok((without_effects(Outcome::Failed(failure)), Vec::new())),
         };
         let again = match context.convert(tables.version, name, key, &down, old.shape, row.shape) {
             Ok(again) => Ok(again),
@@ -245,9 +240,9 @@ fn convert_to_previous<'a>(
     Ok((end, lossy))
 }
 
-fn failed(failure: Failure) -> TrialResult {
+fn without_effects(outcome: Outcome) -> TrialResult {
     TrialResult {
-        outcome: Outcome::Failed(failure),
+        outcome,
         events: Vec::new(),
         rows: BTreeMap::new(),
         schedule: Schedule::default(),
@@ -291,12 +286,7 @@ fn events_of(effects: &Effects, manifest: &Manifest) -> Vec<EventSeen> {
 impl CommandResult<'_> {
     /// Returns an owned copy of the result.
     fn end(&self, tables: &Tables<'_>) -> TrialResult {
-        let mut end = TrialResult {
-            outcome: self.outcome.clone(),
-            events: Vec::new(),
-            rows: BTreeMap::new(),
-            schedule: Schedule::default(),
-        };
+        let mut end = without_effects(self.outcome.clone());
         if matches!(self.outcome, Outcome::Applied(_)) {
             end.events = events_of(self.effects, &tables.version.manifest);
             let rows = self.effects.writes.all().filter_map(|(id, key, row)| {

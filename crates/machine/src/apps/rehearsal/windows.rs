@@ -78,10 +78,8 @@ pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, ope
         return refused("no_rehearsal", reason);
     }
     if nodes.is_empty() || !nodes.iter().all(|node| is_ready(change, *node)) {
-        return refused(
-            "no_rehearsal",
-            "a rehearsal requires nodes that are ready to run the version",
-        );
+        let reason = "a rehearsal requires nodes that are ready to run the version";
+        return refused("no_rehearsal", reason);
     }
     let rehearsal = catalog.rehearsals.entry(id).or_default();
     if rehearsal.open.unwrap_or_default() != after {
@@ -143,12 +141,8 @@ pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs,
     if window.found.len() < window.nodes.len() {
         return Decision::Done { index };
     }
-    let mut all = rehearsal
-        .windows
-        .remove(&report.window)
-        .unwrap_or_default()
-        .found
-        .into_values();
+    let window = rehearsal.windows.remove(&report.window).unwrap_or_default();
+    let mut all = window.found.into_values();
     let first = all.next().unwrap_or_default();
     let mut delta = Vec::new();
     if all.any(|other| other.digest != first.digest) {

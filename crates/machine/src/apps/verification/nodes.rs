@@ -30,10 +30,7 @@ pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: T
 }
 
 fn is_requested(catalog: &Catalog, id: ChangeId) -> bool {
-    catalog
-        .safeguard_states
-        .get(&id)
-        .is_some_and(|safeguard_state| safeguard_state.safeguards.verify_data)
+    catalog.safeguards(id).is_some_and(|safeguards| safeguards.verify_data)
 }
 
 /// Assigns the verification to nodes, or rejects the entry.
@@ -43,16 +40,12 @@ pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: 
         return refused("unknown_change", format!("change {id} does not exist"));
     };
     if change.stage != Stage::Ready || !is_requested(catalog, id) {
-        return refused(
-            "no_rehearsal",
-            format!("change {id} has no rows to verify at this stage"),
-        );
+        let reason = format!("change {id} has no rows to verify at this stage");
+        return refused("no_rehearsal", reason);
     }
     if assign.nodes.is_empty() || !assign.nodes.iter().all(|node| is_ready(change, *node)) {
-        return refused(
-            "no_rehearsal",
-            "row verification requires nodes that are ready to run the version",
-        );
+        let reason = "row verification requires nodes that are ready to run the version";
+        return refused("no_rehearsal", reason);
     }
     let data = &mut catalog.rehearsals.entry(id).or_default().data;
     // Keep the nodes that have already reported, and replace only the others.

@@ -42,15 +42,12 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
     let blocker = |id: &NodeId| {
         let node = known(id).filter(|node| node.level_max < level && !without.contains(id))?;
         let (level_max, named) = (node.level_max, catalog.named(*id));
-        let what = match node.holds() {
+        let kind = match node.holds() {
             Some(_) => BlockerKind::Release { node: named },
             None => BlockerKind::Binary { node: named, level_max },
         };
-        Some(Blocker {
-            node: Some(*id),
-            since: now,
-            kind: what,
-        })
+        let (node, since) = (Some(*id), now);
+        Some(Blocker { node, since, kind })
     };
     let mut blockers: Vec<Blocker> = members().filter_map(blocker).collect();
     // A hold is recorded for each member, but one request releases it for all of them, so it is reported once.
@@ -158,10 +155,8 @@ impl Catalog {
     /// supports a higher level, so the hold remains in effect if any one of those members is downgraded.
     #[must_use]
     pub fn hold_level(&self) -> Vec<RegisterNode> {
-        let members = self
-            .voters
-            .union(&self.learners)
-            .filter_map(|id| self.cluster.nodes.get(id));
+        let members = self.voters.union(&self.learners);
+        let members = members.filter_map(|id| self.cluster.nodes.get(id));
         let free = members.filter(|node| node.holds().is_none() && node.level_max > self.cluster.level);
         free.map(|node| node.registration().holding(self.cluster.level))
             .collect()
@@ -176,11 +171,8 @@ impl Catalog {
     /// Returns the registrations that release the hold.
     #[must_use]
     pub fn release_level(&self) -> Vec<RegisterNode> {
-        let held = self
-            .cluster
-            .nodes
-            .values()
-            .filter_map(|node| Some((node, node.holds()?)));
+        let nodes = self.cluster.nodes.values();
+        let held = nodes.filter_map(|node| Some((node, node.holds()?)));
         let released = held.map(|(node, level_max)| RegisterNode {
             level_max,
             binary: node.version().to_owned(),

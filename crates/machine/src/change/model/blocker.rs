@@ -170,14 +170,6 @@ fn or_without(change: ChangeId, node: &NamedNode) -> String {
     )
 }
 
-fn write_nondeterministic(formatter: &mut fmt::Formatter<'_>, window: Index) -> fmt::Result {
-    write!(
-        formatter,
-        "{}: fix the version, and abort the change",
-        translate(&divergence_message(window))
-    )
-}
-
 fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fenced: bool) -> fmt::Result {
     let what = if is_fenced {
         "to hand over, after its remaining data has been copied"
@@ -231,7 +223,10 @@ impl fmt::Display for BlockerKind {
                 "the voters produced different instrumented modules: run the same binary on all voters, or abort the \
                  change",
             ),
-            BlockerKind::Determinism { window } => write_nondeterministic(formatter, *window),
+            BlockerKind::Determinism { window } => {
+                let divergence = translate(&divergence_message(*window));
+                write!(formatter, "{divergence}: fix the version, and abort the change")
+            }
             BlockerKind::ApprovalOfDifferences { change, tally } => write!(
                 formatter,
                 "{}: abort the change and fix the version, or accept the differences with `seachange change approve {change}`",
@@ -242,12 +237,8 @@ impl fmt::Display for BlockerKind {
                 seconds,
                 nodes,
             } => {
-                write!(
-                    formatter,
-                    "rehearsed so far: {}, ",
-                    describe_progress(*commands, *seconds)
-                )?;
-                formatter.write_str(&rehearsed_on(nodes))
+                let progress = describe_progress(*commands, *seconds);
+                write!(formatter, "rehearsed so far: {progress}, {}", rehearsed_on(nodes))
             }
             BlockerKind::CaughtUp { node } => write!(
                 formatter,

@@ -452,10 +452,7 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) 
         ChangeEventKind::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
         ChangeEventKind::MigrationComplete { rows, follows } => arrived(formatter, *rows, *follows),
         ChangeEventKind::MigrationStopped => formatter.write_str("stopped: what has come stays"),
-        ChangeEventKind::TakeoverPlanned {
-            cluster,
-            excluded: left_behind,
-        } => takes_over(formatter, *cluster, left_behind),
+        ChangeEventKind::TakeoverPlanned { cluster, excluded } => takes_over(formatter, *cluster, excluded),
         ChangeEventKind::OtherFenced { fence } => {
             write!(formatter, "the other cluster has stopped at its entry {fence}")
         }

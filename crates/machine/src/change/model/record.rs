@@ -79,13 +79,8 @@ impl fmt::Display for Subject {
             Subject::Migration(migration) => {
                 let plan = &migration.plan;
                 let tables: Vec<&str> = plan.tables.iter().map(|table| table.to.as_str()).collect();
-                write!(
-                    formatter,
-                    "{} of {} from cluster {:016x}",
-                    tables.join(", "),
-                    plan.application,
-                    plan.cluster.0
-                )
+                let (tables, cluster) = (tables.join(", "), plan.cluster.name());
+                write!(formatter, "{tables} of {} from cluster {cluster}", plan.application)
             }
             Subject::Takeover(takeover) => write!(formatter, "the clients of cluster {:016x}", takeover.plan.cluster.0),
             Subject::Security(security_change) => formatter.write_str(&crate::translate(&security_change.to_string())),
@@ -328,28 +323,7 @@ pub enum Readiness {
     },
 }
 
-impl Codec for Readiness {
-    fn encode(&self, out: &mut Vec<u8>) {
-        match self {
-            Readiness::Ready { instrumented } => {
-                put_varint(1, out);
-                instrumented.encode(out);
-            }
-            Readiness::Failed { reason } => {
-                put_varint(2, out);
-                reason.encode(out);
-            }
-        }
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        match reader.varint()? {
-            1 => Ok(Readiness::Ready {
-                instrumented: Codec::decode(reader)?,
-            }),
-            2 => Ok(Readiness::Failed {
-                reason: Codec::decode(reader)?,
-            }),
-            number => Err(reader.unknown("Readiness", number)),
-        }
-    }
-}
+crate::variants!(Readiness {
+    1 Ready { instrumented },
+    2 Failed { reason },
+});

@@ -243,12 +243,8 @@ impl Group {
         for protocol in self.members.values().filter_map(|member| self.preferred(member)) {
             *votes.entry(protocol).or_default() += 1;
         }
-        self.protocol = votes
-            .into_iter()
-            .max_by_key(|(_, votes)| *votes)
-            .unwrap_or_default()
-            .0
-            .to_owned();
+        let winner = votes.into_iter().max_by_key(|(_, votes)| *votes);
+        self.protocol = winner.map(|(protocol, _)| protocol.to_owned()).unwrap_or_default();
         if !self.members.get(&self.leader).is_some_and(|leader| leader.has_joined) {
             let first = self.members.iter().find(|(_, member)| member.has_joined);
             self.leader = first.map(|(id, _)| id.clone()).unwrap_or_default();

@@ -256,14 +256,10 @@ impl Body {
     /// Returns the feature that the cluster must have enabled before this entry is proposed.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
-        if let Body::PlanWithSafeguards(planned) = self.bare()
-            && let Some(feature) = planned.safeguards.differences_need()
-        {
-            return Some(feature);
-        }
-        if let Body::PlanWithSafeguards(planned) = self.bare()
-            && let Some(contract) = &planned.safeguards.contract
-            && let Some(feature) = contract.needs()
+        if let Body::PlanWithSafeguards(PlanWithSafeguards { safeguards, .. }) = self.bare()
+            && let Some(feature) = safeguards
+                .differences_need()
+                .or_else(|| safeguards.contract.as_ref()?.needs())
         {
             return Some(feature);
         }

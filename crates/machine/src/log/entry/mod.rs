@@ -166,28 +166,10 @@ pub enum Code {
     Native,
 }
 
-impl Codec for Code {
-    fn encode(&self, out: &mut Vec<u8>) {
-        match self {
-            Code::Wasm { module, meter } => {
-                put_varint(1, out);
-                module.encode(out);
-                meter.encode(out);
-            }
-            Code::Native => put_varint(2, out),
-        }
-    }
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        match reader.varint()? {
-            1 => Ok(Code::Wasm {
-                module: Codec::decode(reader)?,
-                meter: Codec::decode(reader)?,
-            }),
-            2 => Ok(Code::Native),
-            number => Err(reader.unknown("Code", number)),
-        }
-    }
-}
+crate::variants!(Code {
+    1 Wasm { module, meter },
+    2 Native {},
+});
 
 /// Plans a change of kind `application`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -261,6 +243,20 @@ pub enum Step {
     Approve,
 }
 crate::numbered!(Step { Switch = 1, Finalize = 2, Revert = 3, Abort = 4, Confirm = 5, Approve = 6 });
+
+impl Step {
+    /// Returns the step's name. Names are written to the audit stream, so they must not change.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Step::Switch => "switch",
+            Step::Finalize => "finalize",
+            Step::Revert => "revert",
+            Step::Abort => "abort",
+            Step::Confirm => "confirm",
+            Step::Approve => "approve",
+        }
+    }
+}
 
 /// Requests a step of a change. Apply decides whether the step is allowed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;
 use crate::tables::model::timers::{self, TIMER_TABLE, key_of};
 use crate::tables::timers::{has_failed, with_failure};
-use crate::{Access, ClientStateRow, Consumer, Row, SessionId, Shape, StateError, StateRead, Stop, limits, record};
+use crate::{Access, ClientStateRow, Consumer, Row, SessionId, StateError, StateRead, Stop, limits, record};
 
 /// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
@@ -128,10 +128,14 @@ impl Machine {
                      30 minutes after their last command"
                 )));
             }
-            let document = row.value.clone();
-            let shape = Shape(0);
-            let row = (row.key.as_ref(), Some(Row { shape, document }));
-            replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, row.0, row.1)?;
+            let staged = Some(Row::system(row.value.clone()));
+            replace_row(
+                &mut self.position.digest,
+                world.txn,
+                CLIENT_STATE_TABLE,
+                &row.key,
+                staged,
+            )?;
         }
         Ok(Ok(()))
     }

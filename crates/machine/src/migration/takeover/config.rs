@@ -50,8 +50,7 @@ impl Catalog {
     /// Returns the configuration of an application's active version. A missing or unreadable configuration is empty.
     #[must_use]
     pub fn active_config(&self, application: &str) -> ActiveConfig {
-        let active = self.active_version(application);
-        let contract = active.and_then(|active| self.contract(application, active.manifest.version));
+        let contract = self.active_contract(application);
         let config = contract.and_then(|contract| serde_json::from_str(&contract.config).ok());
         ActiveConfig(config.unwrap_or_default())
     }

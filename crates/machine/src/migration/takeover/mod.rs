@@ -124,39 +124,28 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         return Err(refused("unknown_change", format!("change {id} does not exist")));
     };
     let cluster = takeover.plan.cluster;
-    match (step, *stage) {
-        (Step::Abort, _) if takeover.decided => Err(refused(
-            "step_refused",
-            format!(
-                "cluster {:016x} has already handed over: use `seachange migrate revert` to switch back",
-                cluster.0
-            ),
-        )),
+    let name = cluster.name();
+    let reason = match (step, *stage) {
+        (Step::Abort, _) if takeover.decided => {
+            format!("cluster {name} has already handed over: use `seachange migrate revert` to switch back")
+        }
         (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
             // The reason is stored in replicated state, so its wording is frozen. It is translated for display.
             takeover.giving_up = Some("somebody has given it up".to_owned());
-            Ok(ChangeEventKind::TakeoverAbandoned)
+            return Ok(ChangeEventKind::TakeoverAbandoned);
         }
         (Step::Abort, Stage::Preparing | Stage::Ready) => {
             lifecycle::end(catalog, id, Stage::Aborted);
-            Ok(ChangeEventKind::Aborted)
+            return Ok(ChangeEventKind::Aborted);
         }
         (Step::Finalize, Stage::Switched) => {
             lifecycle::end(catalog, id, Stage::Finalized);
-            Ok(ChangeEventKind::TakeoverFinalized { cluster })
+            return Ok(ChangeEventKind::TakeoverFinalized { cluster });
         }
-        (Step::Revert, _) => Err(refused(
-            "step_refused",
-            format!(
-                "to revert, cluster {:016x} must take over again: run `seachange migrate revert`",
-                cluster.0
-            ),
-        )),
-        _ => Err(refused(
-            "step_refused",
-            format!("change {id} is a takeover, which proceeds automatically: wait for it, or abort it"),
-        )),
-    }
+        (Step::Revert, _) => format!("to revert, cluster {name} must take over again: run `seachange migrate revert`"),
+        _ => format!("change {id} is a takeover, which proceeds automatically: wait for it, or abort it"),
+    };
+    Err(refused("step_refused", reason))
 }
 
 /// Called when cluster `to` takes over from this one. If this cluster had taken over from `to`, marks that takeover as
@@ -220,11 +209,9 @@ impl Machine {
             }
             TakeoverStep::Fail { reason, lifted } if !takeover.decided => {
                 if lifted || takeover.fence.is_none() {
-                    self.abandon(id, takeover, reason, index, world)?
-                } else {
-                    if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
-                        takeover.giving_up.get_or_insert(reason);
-                    }
+                    self.abandon(id, takeover, reason, index, world)?;
+                } else if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
+                    takeover.giving_up.get_or_insert(reason);
                 }
             }
             TakeoverStep::Fenced { .. }

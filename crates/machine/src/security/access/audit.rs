@@ -73,12 +73,8 @@ impl Machine {
         // lock out all others.
         let counts = access.required || matches!(body, Body::ChangeAccess(_));
         let is_refused = counts && !access.evaluate(by.caller.as_ref(), &action).is_allowed();
-        is_refused.then(|| {
-            refused(
-                "permission_denied",
-                crate::translate(&action::denied(by.name(), &action)),
-            )
-        })
+        let reason = || crate::translate(&action::denied(by.name(), &action));
+        is_refused.then(|| refused("permission_denied", reason()))
     }
 
     /// Returns the failure outcome of a command if its caller lacks the permission to send it.
@@ -106,13 +102,10 @@ impl Machine {
     /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these
     /// bytes.
     pub(crate) fn write_audit(&mut self, index: Index, by: &Requester, message: &str, txn: &mut dyn StateTxn) {
-        let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
         let token = by.caller.as_ref().and_then(|caller| caller.token);
-        if let Some(token) = token {
-            value += &format!(",\"token\":\"{token}\"");
-        }
-        value += &format!(",\"from\":{},{message}", quoted(&by.from));
-        value.push('}');
+        let token = token.map(|token| format!(",\"token\":\"{token}\"")).unwrap_or_default();
+        let (name, from) = (quoted(by.name()), quoted(&by.from));
+        let value = format!("{{\"index\":{index},\"by\":{name}{token},\"from\":{from},{message}}}");
         let stream = AUDIT_STREAM.to_owned();
         self.emit(&stream, (None, value.as_bytes()), EVENT_VERSION_FIRST, txn);
     }

@@ -190,14 +190,12 @@ impl Access {
             let message = format!("role {role} is built in, and cannot be changed: create a role with another name");
             return Err(("access_invalid", message));
         }
-        if is_name(role) {
-            Ok(())
-        } else {
-            Err((
-                "access_invalid",
-                format!("invalid role name {role:?}: use characters from a-z 0-9 - _, starting with a letter"),
-            ))
+        if !is_name(role) {
+            let message =
+                format!("invalid role name {role:?}: use characters from a-z 0-9 - _, starting with a letter");
+            return Err(("access_invalid", message));
         }
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
-use crate::{Body, Catalog, ChangeAccess, Security, Step, TokenId};
+use crate::{Body, Catalog, ChangeAccess, Security, TokenId};
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
 const LISTED_MAX: usize = 32;
@@ -11,7 +11,7 @@ impl Body {
         match self {
             Body::PlanApplication(plan) => version(&plan.manifest),
             Body::PlanWithSafeguards(requested) => version(&requested.plan.manifest),
-            Body::ChangeStep(requested) => format!("change {} {}", requested.change, step(requested.step)),
+            Body::ChangeStep(requested) => format!("change {} {}", requested.change, requested.step.name()),
             Body::ProceedWithout(requested) => format!("change {}", requested.change),
             Body::RemoveApplication(requested) => requested.application.clone(),
             Body::PurgeApplication(requested) => requested.application.clone(),
@@ -31,12 +31,8 @@ impl Body {
             Body::SkipEntry(requested) => format!("entry {}", requested.entry),
             Body::ControlConversion(requested) => requested.application.clone(),
             Body::ResolveTimers(request) => {
-                format!(
-                    "{} {} {}",
-                    request.application,
-                    request.action.name(),
-                    request.keys.len()
-                )
+                let (action, keys) = (request.action.name(), request.keys.len());
+                format!("{} {action} {keys}", request.application)
             }
             Body::PlanMigration(plan) => plan.application.clone(),
             Body::ChangeAccess(requested) => requested.detail(),
@@ -64,17 +60,6 @@ fn security(before: &Security, after: &Security) -> String {
 
 fn version(manifest: &crate::Manifest) -> String {
     format!("{} {}", manifest.application, manifest.version)
-}
-
-fn step(step: Step) -> &'static str {
-    match step {
-        Step::Switch => "switch",
-        Step::Finalize => "finalize",
-        Step::Revert => "revert",
-        Step::Abort => "abort",
-        Step::Confirm => "confirm",
-        Step::Approve => "approve",
-    }
 }
 
 impl ChangeAccess {

@@ -14,6 +14,11 @@ impl Catalog {
         self.contracts.get(application)?.get(&version)
     }
 
+    /// Returns the contract of an application's active version, if it has one.
+    pub(crate) fn active_contract(&self, application: &str) -> Option<&Contract> {
+        self.contract(application, self.active_version(application)?.manifest.version)
+    }
+
     /// Returns the version of [`TRANSFORM`] that runs a contract's programs.
     #[must_use]
     pub fn transform_of(&self, contract: &Contract) -> Option<&ApplicationVersion> {

@@ -16,9 +16,9 @@ use crate::kafka::{Topic, replies_of};
 use crate::tables::model::timers::failed_timers_of;
 use crate::{
     AUDIT_STREAM, Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest,
-    Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, Rehearsal, RehearsalPlan,
-    Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version, feed_of,
-    record,
+    Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, RegisterNode, Rehearsal,
+    RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version,
+    feed_of, record,
 };
 
 pub use section::Section;
@@ -103,7 +103,7 @@ pub struct ClusterCatalog {
 }
 
 /// An application that is installed, or whose installation was planned.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Application {
     /// The active version. `None` before the first switch and after removal.
     pub active: Option<Version>,
@@ -175,18 +175,20 @@ record!(Node {
     binary
 });
 
-impl Application {
-    /// Creates an application that has never had an active version.
-    pub(crate) fn planned() -> Application {
-        Application {
-            active: None,
-            versions: BTreeMap::new(),
-            tables: BTreeMap::new(),
-            reversible: None,
-            history: Vec::new(),
+impl From<RegisterNode> for Node {
+    fn from(node: RegisterNode) -> Node {
+        Node {
+            nonce: node.nonce,
+            name: node.name,
+            peer_address: node.peer_address,
+            http_address: node.http_address,
+            level_max: node.level_max,
+            binary: node.binary,
         }
     }
+}
 
+impl Application {
     /// Returns whether `version` has ever been active.
     pub(crate) fn was_ever_active(&self, version: Version) -> bool {
         self.history.iter().any(|(_, number)| *number == version)
@@ -218,11 +220,8 @@ impl Catalog {
     /// Returns the id of every table that the catalog associates with an application, including index tables.
     #[must_use]
     pub fn tables_of(&self, name: &str) -> BTreeSet<TableId> {
-        let now = self
-            .applications
-            .get(name)
-            .into_iter()
-            .flat_map(|application| application.tables.values());
+        let application = self.applications.get(name).into_iter();
+        let now = application.flat_map(|application| application.tables.values());
         let upgrades = self.upgrades().filter(|(_, _, upgrade)| upgrade.application == name);
         let before = upgrades.flat_map(|(_, _, upgrade)| upgrade.tables_before.values());
         let retained = self.retained_tables.get(name).into_iter().flat_map(BTreeMap::values);
@@ -235,11 +234,8 @@ impl Catalog {
         let retained = self.retained_tables.get(application).into_iter().flatten();
         let running = self.running_change(application);
         let before = running.into_iter().flat_map(|(_, _, upgrade)| &upgrade.tables_before);
-        let mut now = self
-            .applications
-            .get(application)
-            .into_iter()
-            .flat_map(|known| &known.tables);
+        let known = self.applications.get(application).into_iter();
+        let mut now = known.flat_map(|known| &known.tables);
         let mut elsewhere = retained.chain(before);
         elsewhere.any(|(_, id)| *id == table) && !now.any(|(_, id)| *id == table)
     }
@@ -275,31 +271,23 @@ impl Catalog {
         if self.applications.contains_key(application) && stream == replies_of(application) {
             return self.has(Feature::Topics);
         }
-        let feeds = self.feeds.get(application).into_iter().flat_map(BTreeMap::values);
-        if feeds
-            .into_iter()
-            .any(|feed| feed_of(application, &feed.table) == stream)
-        {
+        let mut feeds = self.feeds.get(application).into_iter().flat_map(BTreeMap::values);
+        if feeds.any(|feed| feed_of(application, &feed.table) == stream) {
             return true;
         }
         let archived = self.archived.get(application);
         if archived.is_some_and(|summary| summary.streams.contains(stream)) {
             return true;
         }
-        self.applications.get(application).is_some_and(|application| {
-            application
-                .versions
-                .values()
-                .any(|version| version.manifest.streams.iter().any(|name| name == stream))
-        })
+        let application = self.applications.get(application).into_iter();
+        let mut versions = application.flat_map(|application| application.versions.values());
+        versions.any(|version| version.manifest.streams.iter().any(|name| name == stream))
     }
 
     /// Returns the names of the streams that any application version declares.
     pub fn streams(&self) -> impl Iterator<Item = &str> {
-        let versions = self
-            .applications
-            .values()
-            .flat_map(|application| application.versions.values());
+        let applications = self.applications.values();
+        let versions = applications.flat_map(|application| application.versions.values());
         let archived = self.archived.values().flat_map(|summary| &summary.streams);
         let declared = versions.flat_map(|version| &version.manifest.streams);
         declared.chain(archived).map(String::as_str)
@@ -308,10 +296,7 @@ impl Catalog {
     /// Returns the earliest log time at which an unconfirmed change is reverted automatically.
     #[must_use]
     pub fn deadline(&self) -> Option<TimeMs> {
-        self.safeguard_states
-            .values()
-            .filter_map(|safeguard_state| safeguard_state.deadline)
-            .min()
+        self.safeguard_states.values().filter_map(|state| state.deadline).min()
     }
 
     /// Returns whether any rehearsal window is open.

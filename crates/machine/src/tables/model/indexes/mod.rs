@@ -179,12 +179,8 @@ impl Indexes {
 pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), Error> {
     let mut of_table = BTreeMap::<&str, BTreeSet<&str>>::new();
     for index in indexes {
-        let refuse = |reason: String| {
-            Err(Error(format!(
-                "index {:?} of table {}: {reason}",
-                index.name, index.table
-            )))
-        };
+        let (name, table) = (&index.name, &index.table);
+        let refuse = |reason: String| Err(Error(format!("index {name:?} of table {table}: {reason}")));
         if !is_name(&index.name) {
             return refuse("invalid name: use characters from a-z 0-9 - _, starting with a letter".into());
         }
@@ -196,17 +192,13 @@ pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), E
             return refuse("another index of the table has the same name".into());
         }
         if of_table.len() > limits::INDEXES_OF_TABLE_MAX {
-            return refuse(format!(
-                "a table is limited to {} indexes",
-                limits::INDEXES_OF_TABLE_MAX
-            ));
+            let max = limits::INDEXES_OF_TABLE_MAX;
+            return refuse(format!("a table is limited to {max} indexes"));
         }
         let count = index.fields.len();
         if count == 0 || count > limits::INDEX_FIELDS_MAX {
-            return refuse(format!(
-                "it has {count} fields, but must have between 1 and {}",
-                limits::INDEX_FIELDS_MAX
-            ));
+            let max = limits::INDEX_FIELDS_MAX;
+            return refuse(format!("it has {count} fields, but must have between 1 and {max}"));
         }
         let is_pointer = |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX;
         if let Some(field) = index.fields.iter().find(|field| !is_pointer(field)) {
