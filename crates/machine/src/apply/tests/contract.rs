@@ -30,7 +30,11 @@ impl Run {
     /// Creates a cluster with the `transform` application. Version 1 of `notes` is active, and accepts version 1 of
     /// each command.
     pub(super) fn with_transform() -> Run {
-        let mut run = Run::new();
+        Run::with_transform_at(Level(1))
+    }
+
+    pub(super) fn with_transform_at(level: Level) -> Run {
+        let mut run = Run::at(level);
         let transform = Manifest {
             application: TRANSFORM.into(),
             commands: vec![],
@@ -142,7 +146,7 @@ fn failed_upcast_reports_program_without_effects() {
         text: "it cannot".into(),
     };
     for (program, reason) in [("fail", refusal), ("loop", TransformFailure::OutOfFuel)] {
-        let mut run = Run::with_transform();
+        let mut run = Run::with_transform_at(Level(2));
         run.outcome("put", "a one");
         run.contracted(Safeguards::default(), vec![upcast(1, 3, program)]);
         let failed = run.request(None, "put", "a two").outcome;

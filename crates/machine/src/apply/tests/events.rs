@@ -136,7 +136,7 @@ fn automatic_revert_switches_event_version_mid_entry() {
 
 #[test]
 fn breaking_pinned_consumer_requires_override() {
-    let mut run = Run::with_transform();
+    let mut run = Run::with_transform_at(Level(2));
     assert_eq!(code(&run.pin("audit", Some(1))), "done");
     let unserved = run.plan_emitting(2, events(2, &[]), Safeguards::default());
     assert_eq!(code(&unserved), "events_unserved");

@@ -200,7 +200,7 @@ fn preview_lists_steps_and_revert_conditions() {
 
 #[test]
 fn breaking_change_requires_recorded_reason() {
-    let mut run = Run::new();
+    let mut run = Run::at(Level(2));
     run.switched(1, 1, &[]);
     let mut dropping = Run::manifest(2, 1, &[]);
     dropping.commands.pop();

@@ -105,7 +105,7 @@ impl Run {
 
 #[test]
 fn trap_reverts_and_old_version_runs_command() {
-    let mut run = Run::new();
+    let mut run = Run::at(Level(2));
     let change = run.upgrade_with_safeguards(ON_TRAP);
     let events = run.rows.events.len();
     // The third command traps. The old version runs it and the rest of the entry, reading the rows that the new version
@@ -237,7 +237,7 @@ fn refusals_and_new_commands_do_not_revert() {
 /// Version 2 refuses `put KEY more`, which version 1 applies; both refuse `refuse`.
 #[test]
 fn exceeding_refusal_limit_reverts() {
-    let mut run = Run::new();
+    let mut run = Run::at(Level(2));
     let change = run.upgrade_with_safeguards(after_refusals(2));
     let refusals = |run: &Run| run.machine.catalog().safeguard_states[&change].refusals;
     let digest = run.machine.digest();
