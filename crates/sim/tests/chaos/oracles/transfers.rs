@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 
 use crate::final_state::{Event, LedgerState};
 use crate::history::{Balances, Outcome, Transfer};
@@ -9,13 +9,37 @@ use crate::load::{ACCOUNTS, INITIAL_BALANCE, account};
 /// The account that version 2 pays its fees into.
 const FEES: &str = "fees";
 
+/// A kind of violation. The error's context describes the occurrence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("violation: {self:?}")]
+enum Violation {
+    Lost,
+    Duplicated,
+    AppliedAfterRejection,
+    NeverSent,
+    Altered,
+    OffsetGap,
+    RealTimeOrder,
+    WrongReply,
+    WrongBalance,
+    NodesDiffer,
+}
+
+impl Violation {
+    fn error(self, description: String) -> anyhow::Error {
+        anyhow::Error::new(self).context(description)
+    }
+}
+
 /// Checks that all nodes have the same data, that offsets have no gaps, that no transfer is lost, duplicated or
 /// invented, that the order of transfers is consistent with real time, and that the balances match the transfers.
 pub fn check(sent: &[Transfer], states: &[LedgerState]) -> anyhow::Result<()> {
     for (number, other) in states.iter().enumerate() {
         ensure!(
             *other == states[0],
-            "node {number} shows different transfers or balances from node 0"
+            Violation::NodesDiffer.error(format!(
+                "node {number} shows different transfers or balances from node 0"
+            ))
         );
     }
     let Some(LedgerState { transfers, balances }) = states.first() else {
@@ -27,13 +51,15 @@ pub fn check(sent: &[Transfer], states: &[LedgerState]) -> anyhow::Result<()> {
     let replayed = replay(transfers, &by_id)?;
     ensure!(
         replayed == *balances,
-        "the transfers give {replayed:?}, but the accounts hold {balances:?}"
+        Violation::WrongBalance.error(format!(
+            "the transfers give {replayed:?}, but the accounts hold {balances:?}"
+        ))
     );
     let sum: i64 = balances.values().sum();
     let opened = INITIAL_BALANCE * i64::try_from(ACCOUNTS)?;
     ensure!(
         sum == opened,
-        "the balances sum to {sum}, but the initial total was {opened}"
+        Violation::WrongBalance.error(format!("the balances sum to {sum}, but the initial total was {opened}"))
     );
     Ok(())
 }
@@ -49,33 +75,36 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
     for (position, event) in events.iter().enumerate() {
         ensure!(
             event.offset == u64::try_from(position)?,
-            "the event with offset {} is at position {position}",
-            event.offset
+            Violation::OffsetGap.error(format!(
+                "the event with offset {} is at position {position}",
+                event.offset
+            ))
         );
         if let Some(first) = seen.insert(event.id.as_str(), event.offset) {
-            bail!(
+            bail!(Violation::Duplicated.error(format!(
                 "transfer {} was applied twice: at {first} and at {}",
-                event.id,
-                event.offset
-            );
+                event.id, event.offset
+            )));
         }
         let transfer = by_id
             .get(event.id.as_str())
-            .with_context(|| format!("no client sent the transfer of {event:?}"))?;
+            .ok_or_else(|| Violation::NeverSent.error(format!("no client sent the transfer of {event:?}")))?;
         let sent = (&transfer.from, &transfer.to, transfer.amount);
         ensure!(
             sent == (&event.from, &event.to, event.amount),
-            "{transfer:?} was applied as {event:?}"
+            Violation::Altered.error(format!("{transfer:?} was applied as {event:?}"))
         );
         if let Outcome::NotApplied(reason) = &transfer.outcome {
-            bail!("{transfer:?} was applied although its reply reported that nothing was done: {reason}");
+            bail!(Violation::AppliedAfterRejection.error(format!(
+                "{transfer:?} was applied although its reply reported that nothing was done: {reason}"
+            )));
         }
     }
     for transfer in sent {
         let acknowledged = matches!(transfer.outcome, Outcome::Acknowledged(_));
         ensure!(
             !acknowledged || seen.contains_key(transfer.id.as_str()),
-            "{transfer:?} is lost"
+            Violation::Lost.error(format!("{transfer:?} is lost"))
         );
     }
     Ok(by_id)
@@ -89,7 +118,9 @@ fn check_real_time_order(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<(
         if let Some(before) = latest {
             ensure!(
                 !is_acknowledged || before.called <= transfer.returned,
-                "{before:?} precedes {transfer:?}, which had been answered before the former was sent"
+                Violation::RealTimeOrder.error(format!(
+                    "{before:?} precedes {transfer:?}, which had been answered before the former was sent"
+                ))
             );
         }
         if latest.is_none_or(|latest| latest.called < transfer.called) {
@@ -127,7 +158,10 @@ fn replay(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<BTreeMap<String,
         if let Some(transfer) = by_id.get(event.id.as_str())
             && let Outcome::Acknowledged(replied) = &transfer.outcome
         {
-            ensure!(*replied == now, "{transfer:?} left {now:?} at offset {}", event.offset);
+            ensure!(
+                *replied == now,
+                Violation::WrongReply.error(format!("{transfer:?} left {now:?} at offset {}", event.offset))
+            );
         }
     }
     Ok(balances)
@@ -175,21 +209,20 @@ mod tests {
         (sent, vec![states; 3])
     }
 
-    /// Returns the error that `check` reports after `spoil` has modified the client history or the state of all nodes.
-    fn error_after(spoil: impl Fn(&mut Vec<Transfer>, &mut LedgerState)) -> String {
+    /// Returns the violation that `check` reports after `spoil` has modified the client history or the state of all nodes.
+    fn error_after(spoil: impl Fn(&mut Vec<Transfer>, &mut LedgerState)) -> Option<Violation> {
         let (mut sent, mut states) = history();
         spoil(&mut sent, &mut states[0]);
         let states = vec![states[0].clone(); 3];
         check(&sent, &states)
             .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default()
+            .map(|error| *error.downcast_ref().expect("a violation"))
     }
 
     #[test]
     fn valid_history_passes_with_unknown_outcomes() {
         let (mut sent, states) = history();
-        assert_eq!(error_after(|_, _| {}), "");
+        assert_eq!(error_after(|_, _| {}), None);
         sent[1].outcome = Outcome::Acknowledged(Balances {
             from: INITIAL_BALANCE - 30,
             to: INITIAL_BALANCE + 30,
@@ -202,7 +235,7 @@ mod tests {
         let lost = error_after(|_, states| {
             states.transfers.pop();
         });
-        assert!(lost.contains("is lost"), "{lost}");
+        assert_eq!(lost, Some(Violation::Lost));
         let doubled = error_after(|_, states| {
             let again = Event {
                 offset: 3,
@@ -210,27 +243,27 @@ mod tests {
             };
             states.transfers.push(again);
         });
-        assert!(doubled.contains("applied twice"), "{doubled}");
+        assert_eq!(doubled, Some(Violation::Duplicated));
         let refused = error_after(|sent, _| sent[1].outcome = Outcome::NotApplied("no".into()));
-        assert!(refused.contains("nothing was done"), "{refused}");
+        assert_eq!(refused, Some(Violation::AppliedAfterRejection));
         let made_up = error_after(|sent, _| {
             sent.remove(1);
         });
-        assert!(made_up.contains("no client sent"), "{made_up}");
+        assert_eq!(made_up, Some(Violation::NeverSent));
         let changed = error_after(|_, states| states.transfers[1].amount += 1);
-        assert!(changed.contains("was applied as"), "{changed}");
+        assert_eq!(changed, Some(Violation::Altered));
         let gap = error_after(|_, states| states.transfers[2].offset = 3);
-        assert!(gap.contains("offset 3 is at position 2"), "{gap}");
+        assert_eq!(gap, Some(Violation::OffsetGap));
         let early = error_after(|sent, _| (sent[0].called, sent[2].returned) = (100, 25));
-        assert!(early.contains("had been answered"), "{early}");
+        assert_eq!(early, Some(Violation::RealTimeOrder));
         let replied = error_after(|sent, _| sent[0].outcome = Outcome::Acknowledged(Balances { from: 0, to: 0 }));
-        assert!(replied.contains("left"), "{replied}");
+        assert_eq!(replied, Some(Violation::WrongReply));
         let balance = error_after(|_, states| *states.balances.get_mut(FEES).unwrap() += 1);
-        assert!(balance.contains("the accounts hold"), "{balance}");
+        assert_eq!(balance, Some(Violation::WrongBalance));
         let (sent, mut states) = history();
         states[2].transfers.pop();
-        let differs = check(&sent, &states).unwrap_err().to_string();
-        assert!(differs.contains("node 2 shows"), "{differs}");
+        let differs = check(&sent, &states).unwrap_err();
+        assert_eq!(differs.downcast_ref(), Some(&Violation::NodesDiffer));
     }
 
     #[test]
