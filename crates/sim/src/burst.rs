@@ -58,7 +58,7 @@ impl BurstClient {
         if let Ok(reply) = response.and_then(|response| response.json::<CommandReply>()) {
             let mut history = self.shared.history.lock();
             history.record_write(reply.index);
-            history.acknowledge(self.shared.world.now());
+            history.acknowledged += 1;
         }
     }
 

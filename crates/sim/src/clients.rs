@@ -151,10 +151,7 @@ impl Sender {
         let outcome = self.outcome(response);
         let is_known = matches!(outcome, Outcome::Applied(_) | Outcome::Refused);
         self.set(&id, outcome);
-        if is_known {
-            let now = self.now();
-            self.shared.history.lock().acknowledge(now);
-        }
+        self.shared.history.lock().acknowledged += u64::from(is_known);
     }
 
     fn set(&self, id: &str, outcome: Outcome) {
@@ -162,15 +159,14 @@ impl Sender {
     }
 
     fn outcome(&self, response: Result<CommandReply, Error>) -> Outcome {
-        if let Ok(reply) = &response {
-            self.shared.history.lock().record_write(reply.index);
-        }
-        match response {
-            Ok(reply) => match reply.outcome {
-                CommandOutcome::Applied => Outcome::Applied(reply.index),
-                CommandOutcome::Refused => Outcome::Refused,
-            },
-            Err(error) => self.failure(&error),
+        let reply = match response {
+            Ok(reply) => reply,
+            Err(error) => return self.failure(&error),
+        };
+        self.shared.history.lock().record_write(reply.index);
+        match reply.outcome {
+            CommandOutcome::Applied => Outcome::Applied(reply.index),
+            CommandOutcome::Refused => Outcome::Refused,
         }
     }
 
@@ -197,7 +193,7 @@ impl Sender {
         let mut history = self.shared.history.lock();
         match outcome {
             Outcome::Applied(_) | Outcome::Refused => {
-                history.acknowledge(now);
+                history.acknowledged += 1;
                 history.complete(&called, now, None);
             }
             Outcome::NotDone | Outcome::Failed(_) => history.discard(&called),

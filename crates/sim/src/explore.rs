@@ -1,9 +1,11 @@
 //! Runs many seeds on several threads. Each run gets a new thread.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::run::{Report, run};
 use crate::script::Script;
@@ -33,40 +35,34 @@ pub struct Exploration {
 #[allow(clippy::disallowed_methods)] // The simulator is not part of a node, and its runs need real threads.
 pub fn run_isolated(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     let script = script.clone();
-    let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
-        catch_unwind(AssertUnwindSafe(|| run(&script, keep_trace)))
-            .unwrap_or_else(|_| Err(anyhow::anyhow!("the simulator panicked")))
-    })?;
-    thread
-        .join()
-        .unwrap_or_else(|_| Err(anyhow::anyhow!("the simulator's thread panicked")))
+    let builder = thread::Builder::new().stack_size(STACK_BYTES);
+    let result = builder.spawn(move || run(&script, keep_trace))?.join();
+    result.unwrap_or_else(|_| Err(anyhow::anyhow!("the simulator panicked")))
 }
 
 /// Runs scripts on two threads, and returns the reports in the order of the scripts.
 ///
 /// # Errors
 /// Fails if a run cannot be set up, or if the simulator has a bug.
-#[allow(clippy::disallowed_methods)] // The simulator's runs need real threads.
 pub fn run_all(scripts: &[Script]) -> anyhow::Result<Vec<Report>> {
-    let next = AtomicUsize::new(0);
-    let run_some = || {
-        let mut reports = Vec::new();
-        loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            let Some(script) = scripts.get(at) else { return reports };
-            reports.push((at, run_isolated(script, false)));
-        }
-    };
-    let mut reports: Vec<_> = thread::scope(|scope| {
-        let workers = [scope.spawn(run_some), scope.spawn(run_some)];
-        workers
-            .into_iter()
-            .filter_map(|worker| worker.join().ok())
-            .flatten()
-            .collect()
+    let (next, reports) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    on_threads(2, || {
+        let at = next.fetch_add(1, Ordering::Relaxed);
+        let report = run_isolated(scripts.get(at)?, false);
+        reports.lock().insert(at, report);
+        Some(())
     });
-    reports.sort_by_key(|(at, _)| *at);
-    reports.into_iter().map(|(_, report)| report).collect()
+    reports.into_inner().into_values().collect()
+}
+
+/// Calls `work` repeatedly on each of `threads` threads, until it returns `None` on that thread.
+#[allow(clippy::disallowed_methods)] // The simulator's runs need real threads.
+fn on_threads(threads: usize, work: impl Fn() -> Option<()> + Sync) {
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| while work().is_some() {});
+        }
+    });
 }
 
 /// The condition that ends an exploration.
@@ -81,42 +77,32 @@ pub enum Bound {
 /// Runs seeds from `first` until `bound` is reached, on `threads` threads. Calls `on_failure` for each failure as it occurs.
 #[allow(clippy::disallowed_methods)] // Real time only bounds the exploration, and does not affect any run.
 pub fn explore(first: u64, bound: Bound, threads: usize, on_failure: impl Fn(u64, &str) + Sync) -> Exploration {
-    let next = AtomicU64::new(first);
-    let (began, failed) = (Instant::now(), AtomicBool::new(false));
-    let parts: Vec<Exploration> = thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads)
-            .map(|_| {
-                scope.spawn(|| {
-                    let mut explored = Exploration::default();
-                    loop {
-                        let seed = next.fetch_add(1, Ordering::Relaxed);
-                        let over = match bound {
-                            Bound::Time(time) => began.elapsed() >= time,
-                            Bound::FirstFailure(seeds) => failed.load(Ordering::Relaxed) || seed - first >= seeds,
-                        };
-                        if over {
-                            break;
-                        }
-                        explored.add(seed, &on_failure);
-                        failed.fetch_or(!explored.failures.is_empty(), Ordering::Relaxed);
-                    }
-                    explored
-                })
-            })
-            .collect();
-        workers.into_iter().filter_map(|worker| worker.join().ok()).collect()
+    let (next, began) = (AtomicU64::new(first), Instant::now());
+    let explored = Mutex::new(Exploration::default());
+    on_threads(threads, || {
+        let seed = next.fetch_add(1, Ordering::Relaxed);
+        let is_over = match bound {
+            Bound::Time(time) => began.elapsed() >= time,
+            Bound::FirstFailure(seeds) => !explored.lock().failures.is_empty() || seed - first >= seeds,
+        };
+        if is_over {
+            return None;
+        }
+        let report = run_isolated(&crate::plan::plan(seed), false);
+        explored.lock().add(seed, report, &on_failure);
+        Some(())
     });
     Exploration {
         elapsed: began.elapsed(),
-        ..parts.into_iter().fold(Exploration::default(), Exploration::merge)
+        ..explored.into_inner()
     }
 }
 
 impl Exploration {
-    /// Runs one more seed.
-    fn add(&mut self, seed: u64, on_failure: &impl Fn(u64, &str)) {
+    /// Records the result of one more seed.
+    fn add(&mut self, seed: u64, report: anyhow::Result<Report>, on_failure: &impl Fn(u64, &str)) {
         self.seeds += 1;
-        let failure = match run_isolated(&crate::plan::plan(seed), false) {
+        let failure = match report {
             Ok(report) => {
                 self.simulated_seconds += report.simulated as f64 / 1e9;
                 self.acknowledged += report.acknowledged;
@@ -128,13 +114,5 @@ impl Exploration {
             on_failure(seed, &failure);
             self.failures.push((seed, failure));
         }
-    }
-
-    fn merge(mut self, other: Exploration) -> Exploration {
-        self.seeds += other.seeds;
-        self.simulated_seconds += other.simulated_seconds;
-        self.acknowledged += other.acknowledged;
-        self.failures.extend(other.failures);
-        self
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use environment::channel::Notify;
 use environment::{Disk, Environment};
 use futures::{FutureExt, select_biased};
-use host::NativeApplication;
 use machine::{Cluster, LEVEL_MAX, Level, Status};
 use node::StartError;
 use parking_lot::Mutex;
@@ -21,8 +20,7 @@ use store::state::Backend;
 use crate::oracles::logged_errors;
 use crate::script::Script;
 use crate::world::{
-    Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, ProcessResources, Rng, SimDisk,
-    SimNetwork, World,
+    Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, Rng, SimDisk, SimNetwork, World,
 };
 
 /// The port on which every node serves clients.
@@ -193,16 +191,8 @@ impl Fleet {
         machine.incarnations += 1;
         machine.stop = Arc::new(Notify::new());
         *machine.observed.lock() = Observed::default();
-        let incarnation = Incarnation::start(
-            &world,
-            ProcessResources {
-                host: Host(number),
-                rng: machine.rng.split(machine.incarnations),
-                clock: machine.clock.clone(),
-                disk: &machine.disk,
-                network: &network,
-            },
-        );
+        let (rng, clock) = (machine.rng.split(machine.incarnations), machine.clock.clone());
+        let incarnation = Incarnation::start(&world, &network, Host(number), &machine.disk, clock, rng);
         let process = process(
             machine.config.clone(),
             machine.level_max,
@@ -275,8 +265,7 @@ impl Fleet {
     /// Cleans up after the process `incarnation` if it has exited, or if its disk has triggered a power loss. In either case,
     /// returns its machine's number.
     pub fn reap(&mut self, incarnation: IncarnationId) -> Option<Number> {
-        let is_of = |machine: &&mut Machine| machine.incarnation.as_ref().is_some_and(|it| it.id == incarnation);
-        let machine = self.machines.iter_mut().find(is_of)?;
+        let machine = self.of_incarnation(incarnation)?;
         let number = machine.number;
         if machine.disk.take_power_loss() {
             self.lose_power(number);
@@ -284,10 +273,9 @@ impl Fleet {
         }
         let ended = machine.observed.lock().ended.is_some();
         if ended {
-            self.end(number, Disconnect::Reset);
-            return Some(number);
+            self.kill(number);
         }
-        None
+        ended.then_some(number)
     }
 
     /// Returns the machine on which the process `incarnation` runs.
@@ -369,11 +357,16 @@ impl Machine {
         })
     }
 
+    /// Returns the node's cluster handle, if it is serving.
+    #[must_use]
+    pub fn cluster(&self) -> Option<Arc<dyn Cluster>> {
+        self.observed.lock().cluster.clone()
+    }
+
     /// Returns the node's status, if it is serving.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        let cluster = self.observed.lock().cluster.clone()?;
-        Some(cluster.status())
+        self.cluster().map(|cluster| cluster.status())
     }
 
     /// Returns the reason that the process exited, if it was not asked to.
@@ -466,15 +459,8 @@ async fn process(
         state: Arc::new(state),
         began: Arc::new(began),
     };
-    let binary = Binary {
-        native: vec![
-            NativeApplication::poison(),
-            crate::workloads::application(),
-            crate::workloads::expiry_application(),
-            crate::workloads::removable_application(),
-        ],
-        level_max,
-    };
+    let native = crate::workloads::native_applications();
+    let binary = Binary { native, level_max };
     let started = select_biased! {
         started = Running::start_with(config, environment, binary, over).fuse() => started,
         () = stop.notified().fuse() => {
@@ -513,14 +499,6 @@ async fn process(
 #[must_use]
 pub fn start_client_machine(world: &World, network: &SimNetwork, rng: &Rng, host: Host) -> Incarnation {
     let disk = SimDisk::new(world, rng.split(1));
-    Incarnation::start(
-        world,
-        ProcessResources {
-            host,
-            rng: rng.split(2),
-            clock: NodeClock::new(world.clone(), 0),
-            disk: &disk,
-            network,
-        },
-    )
+    let clock = NodeClock::new(world.clone(), 0);
+    Incarnation::start(world, network, host, &disk, clock, rng.split(2))
 }

@@ -31,8 +31,6 @@ pub struct History {
     pub registers: BTreeMap<String, Vec<Operation>>,
     /// The sums of all balances that linearizable queries returned, each with its time.
     pub sums: Vec<(Nanos, i64)>,
-    /// The time at which the last command was acknowledged.
-    pub acknowledged_at: Nanos,
     /// The number of acknowledged commands.
     pub acknowledged: u64,
     /// The highest log index of an acknowledged command.
@@ -80,12 +78,6 @@ impl History {
         if let Some(operation) = operations.and_then(|all| all.get_mut(called.at)) {
             operation.action = Action::Read(None);
         }
-    }
-
-    /// Records that a command was acknowledged.
-    pub fn acknowledge(&mut self, now: Nanos) {
-        self.acknowledged_at = now;
-        self.acknowledged += 1;
     }
 
     /// Records the log index of an acknowledged command.

@@ -100,10 +100,10 @@ fn dispatch(arguments: &Arguments) -> anyhow::Result<bool> {
             Ok(all)
         }
         None => match (arguments.minutes, arguments.seeds, arguments.seed) {
-            (Some(minutes), _, _) => Ok(explore_for(
-                arguments,
-                Bound::Time(Duration::from_secs_f64(minutes * 60.0)),
-            )),
+            (Some(minutes), _, _) => {
+                let time = Duration::from_secs_f64(minutes * 60.0);
+                Ok(explore_for(arguments, Bound::Time(time)))
+            }
             (None, Some(seeds), _) => Ok(explore_for(arguments, Bound::FirstFailure(seeds))),
             (None, None, Some(seed)) => run_seed(arguments, seed),
             (None, None, None) => {

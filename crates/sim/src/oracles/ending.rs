@@ -25,10 +25,8 @@ pub fn check_transfers(history: &History, events: &[Event]) -> Result<(), Findin
     let mut found: BTreeMap<String, u64> = BTreeMap::new();
     for event in events {
         let transferred: Transferred = serde_json::from_slice(&event.value).map_err(|error| {
-            (
-                "exactly once",
-                format!("event {} is not a transfer: {error}", event.offset),
-            )
+            let what = format!("event {} is not a transfer: {error}", event.offset);
+            ("exactly once", what)
         })?;
         *found.entry(transferred.id).or_default() += 1;
     }

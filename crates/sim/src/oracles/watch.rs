@@ -71,13 +71,11 @@ impl Watch {
     /// # Errors
     /// Reports the first violated invariant.
     pub fn check(&mut self, machine: &Machine) -> Result<Observation, Finding> {
-        let (cluster, log, began) = {
-            let shown = machine.observed.lock();
-            let (Some(cluster), Some(log)) = (shown.cluster.clone(), shown.log.clone()) else {
-                return Ok(Observation::default());
-            };
-            (cluster, log, shown.starts)
+        let shown = machine.observed.lock();
+        let (Some(cluster), Some(log), began) = (shown.cluster.clone(), shown.log.clone(), shown.starts) else {
+            return Ok(Observation::default());
         };
+        drop(shown);
         let number = machine.number;
         let incarnation = machine.incarnation.as_ref().map(|incarnation| incarnation.id);
         let seen = self.seen.entry(number).or_default();

@@ -86,13 +86,7 @@ struct Episodes {
 
 impl Episodes {
     fn background(&mut self) {
-        let mut plan = Plan {
-            rng: self.rng.fork(),
-            nodes: self.nodes,
-            victims: Vec::new(),
-            length: 6 * SECOND,
-            actions: Vec::new(),
-        };
+        let mut plan = Plan::new(self.rng.fork(), self.nodes, 6 * SECOND);
         plan.draw(&BACKGROUND);
         for (at, action) in plan.actions {
             self.add_action(Action::After(at, Box::new(action)));

@@ -33,20 +33,16 @@ fn of_one_cluster(seed: u64) -> Script {
     } else {
         nodes
     };
-    let mut plan = Plan {
-        nodes,
-        victims: victims(&mut rng, nodes),
-        length: length(&mut rng),
-        actions: Vec::new(),
-        rng,
-    };
+    let (victims, length) = (victims(&mut rng, nodes), length(&mut rng));
+    let mut plan = Plan::new(rng, nodes, length);
+    plan.victims = victims;
     plan.draw(&Fault::ALL);
-    plan.draw_changes(seed);
-    let level = plan.draw_levels(seed);
+    plan.with_rng(Rng::new(seed, "changes"), Plan::draw_changes);
+    let level = plan.with_rng(Rng::new(seed, "levels"), Plan::draw_levels);
     if level.is_none() {
-        plan.draw_members(seed);
-        plan.draw_recovery(seed);
-        plan.draw_newcomers(seed);
+        plan.with_rng(Rng::new(seed, "members"), Plan::draw_members);
+        plan.with_rng(Rng::new(seed, "recovery"), Plan::draw_recovery);
+        plan.with_rng(Rng::new(seed, "newcomers"), Plan::draw_newcomers);
     }
     plan.draw_follower(seed);
     plan.spare_disks();
@@ -90,14 +86,20 @@ struct Plan {
 }
 
 impl Plan {
-    fn into_script(self, seed: u64, nodes: Number, second_nodes: Number, level: Option<u16>) -> Script {
-        let Plan {
-            actions: mut acts,
-            mut rng,
+    fn new(rng: Rng, nodes: Number, length: Nanos) -> Plan {
+        Plan {
+            rng,
+            nodes,
+            victims: Vec::new(),
             length,
-            ..
-        } = self;
-        acts.sort_by_key(|(at, _)| *at);
+            actions: Vec::new(),
+        }
+    }
+
+    fn into_script(mut self, seed: u64, nodes: Number, second_nodes: Number, level: Option<u16>) -> Script {
+        self.actions.sort_by_key(|(at, _)| *at);
+        let statements = self.actions.into_iter().map(|(at, action)| Statement::At(at, action));
+        let mut rng = self.rng;
         let sizes = sizes(&mut rng);
         let clients = if rng.per_mille(150) {
             rng.between(12, 48)
@@ -106,7 +108,7 @@ impl Plan {
         };
         // The cost of a run grows with its requests, so their number is drawn, and the clients' pauses follow from it.
         let requests = if rng.per_mille(50) { 2000 } else { rng.between(80, 300) };
-        let rest_ms = 2 * clients * (length / MILLISECOND) / requests;
+        let rest_ms = 2 * clients * (self.length / MILLISECOND) / requests;
         Script {
             comments: Vec::new(),
             seed,
@@ -117,7 +119,7 @@ impl Plan {
             rest_ms,
             workloads: crate::workloads::draw(seed, second_nodes > 0),
             sizes,
-            statements: acts.into_iter().map(|(at, action)| Statement::At(at, action)).collect(),
+            statements: statements.collect(),
         }
     }
 
@@ -136,10 +138,16 @@ impl Plan {
         }
     }
 
-    /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random number
-    /// generator, so that they do not affect the rest of a seed's plan.
-    fn draw_changes(&mut self, seed: u64) {
-        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "changes"));
+    /// Runs `draw` with a separate random number generator, so that it does not affect the rest of a seed's plan.
+    fn with_rng<T>(&mut self, rng: Rng, draw: fn(&mut Plan) -> T) -> T {
+        let outer = std::mem::replace(&mut self.rng, rng);
+        let drawn = draw(self);
+        self.rng = outer;
+        drawn
+    }
+
+    /// Draws changes with safeguards, and an entry that crashes every node.
+    fn draw_changes(&mut self) {
         if self.rng.per_mille(400) {
             let picked = Fault::CHANGES[self.rng.index(Fault::CHANGES.len())];
             let mut at = 0;
@@ -148,7 +156,6 @@ impl Plan {
                 self.add(picked, at);
             }
         }
-        self.rng = rng;
     }
 
     /// Optionally adds a client that follows a table's change feed.
@@ -162,8 +169,7 @@ impl Plan {
 
     /// Optionally starts the cluster with older binaries, and replaces them one by one while the operator tries to
     /// raise the level. Returns the level of the older binaries.
-    fn draw_levels(&mut self, seed: u64) -> Option<u16> {
-        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "levels"));
+    fn draw_levels(&mut self) -> Option<u16> {
         let older = u16::try_from(self.rng.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
         let older = older.filter(|_| self.rng.per_mille(250));
         if older.is_some() {
@@ -176,13 +182,11 @@ impl Plan {
                 self.push(at, Action::Raise);
             }
         }
-        self.rng = rng;
         older
     }
 
     /// Draws membership operations: wiped nodes, leadership transfers, drains, and changes of the voter set.
-    fn draw_members(&mut self, seed: u64) {
-        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "members"));
+    fn draw_members(&mut self) {
         if self.rng.per_mille(350) {
             let mut at = 0;
             while at < self.length {
@@ -196,7 +200,6 @@ impl Plan {
                 }
             }
         }
-        self.rng = rng;
     }
 
     fn wipe_victim(&mut self, at: Nanos, end: Nanos) {
@@ -212,8 +215,7 @@ impl Plan {
     /// Optionally loses half of an even-sized cluster permanently, including all nodes whose disks may have lost data.
     /// The rest hold every acknowledged entry, but need a forced recovery. The founder survives, because new nodes join
     /// through it.
-    fn draw_recovery(&mut self, seed: u64) {
-        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "recovery"));
+    fn draw_recovery(&mut self) {
         if self.nodes.is_multiple_of(2) && self.rng.per_mille(700) && !self.victims.contains(&1) {
             let sound = (2..=self.nodes).filter(|number| !self.victims.contains(number));
             let lost: Vec<Number> = self.victims.iter().copied().chain(sound).collect();
@@ -225,12 +227,10 @@ impl Plan {
                 self.push(end, Action::Start(NodeSelector::Node(number)));
             }
         }
-        self.rng = rng;
     }
 
     /// Optionally plans a voter that is not running yet, and sometimes aborts that plan.
-    fn draw_newcomers(&mut self, seed: u64) {
-        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "newcomers"));
+    fn draw_newcomers(&mut self) {
         if self.rng.per_mille(150) {
             let at = self.rng.below(self.length);
             self.push(at, Action::Expect);
@@ -239,22 +239,14 @@ impl Plan {
                 self.push(later, Action::AbortMembershipChange);
             }
         }
-        self.rng = rng;
     }
 
     /// Removes the disk faults that are scheduled after the cluster has planned to add a voter that is not running, or
     /// has been recovered without half of its nodes. Any further loss could destroy committed data.
     fn spare_disks(&mut self) {
         let is_at_its_limit = |action: &Action| matches!(action, Action::Expect | Action::RecoverWithout(_));
-        let from = self
-            .actions
-            .iter()
-            .filter(|(_, action)| is_at_its_limit(action))
-            .map(|(at, _)| *at)
-            .min();
-        let Some(from) = from else {
-            return;
-        };
+        let limits = self.actions.iter().filter(|(_, action)| is_at_its_limit(action));
+        let from = limits.map(|(at, _)| *at).min().unwrap_or(Nanos::MAX);
         self.actions
             .retain(|(at, action)| *at < from || !matches!(action, Action::Wipe(_) | Action::Flip(..)));
     }

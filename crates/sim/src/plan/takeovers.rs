@@ -19,13 +19,8 @@ pub fn plan(seed: u64) -> Option<Script> {
         return Some(repeated(seed, rng));
     }
     let (nodes, second_nodes) = [(3, 3), (3, 3), (3, 1), (1, 3), (1, 1)][rng.index(5)];
-    let mut plan = Plan {
-        nodes: nodes + second_nodes,
-        victims: Vec::new(),
-        length: rng.between(6, 20) * SECOND,
-        actions: Vec::new(),
-        rng,
-    };
+    let length = rng.between(6, 20) * SECOND;
+    let mut plan = Plan::new(rng, nodes + second_nodes, length);
     plan.draw(&Fault::between_clusters());
     plan.draw_compile_times();
     plan.draw_takeovers(nodes);
@@ -37,13 +32,7 @@ pub fn plan(seed: u64) -> Option<Script> {
 /// faults few takeovers complete. Checkpoints are rare, so a restarted node replays earlier takeovers.
 fn repeated(seed: u64, mut rng: Rng) -> Script {
     let (nodes, second_nodes) = [(1, 1), (1, 1), (3, 1), (1, 3)][rng.index(4)];
-    let mut plan = Plan {
-        nodes: nodes + second_nodes,
-        victims: Vec::new(),
-        length: 0,
-        actions: Vec::new(),
-        rng,
-    };
+    let mut plan = Plan::new(rng, nodes + second_nodes, 0);
     plan.draw_compile_times();
     plan.push(0, Action::Migrate);
     let mut statements = Vec::new();
@@ -120,10 +109,8 @@ impl Plan {
             self.takeover_event()
         };
         for number in nodes {
-            self.push(
-                at,
-                Action::On(event, Box::new(Action::Snapshot(NodeSelector::Node(number)))),
-            );
+            let snapshot = Action::Snapshot(NodeSelector::Node(number));
+            self.push(at, Action::On(event, Box::new(snapshot)));
         }
     }
 

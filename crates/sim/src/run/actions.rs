@@ -12,7 +12,7 @@ use seachange::commands::apps::package::PlanOptions;
 
 use super::Run;
 use crate::burst::BurstClient;
-use crate::fleet::{FIRST, HTTP_PORT, Number, PEER_PORT, data};
+use crate::fleet::{FIRST, HTTP_PORT, Machine, Number, PEER_PORT, data};
 use crate::operator::{self, Operator, Step};
 use crate::reader::TRANSFERS;
 use crate::script::{Action, Area, NodeSelector, Port};
@@ -29,14 +29,16 @@ impl Run {
             NodeSelector::Marked(rank) => self.triggers.marked.get(usize::from(rank)).copied(),
             NodeSelector::Follower => {
                 let leader = self.fleet.leader(FIRST);
-                let runs = self
-                    .fleet
-                    .of_cluster(FIRST)
-                    .filter(|machine| machine.incarnation.is_some());
-                runs.map(|machine| machine.number)
-                    .find(|number| Some(*number) != leader)
+                let mut machines = self.fleet.of_cluster(FIRST);
+                let follower = machines.find(|machine| machine.incarnation.is_some() && Some(machine.number) != leader);
+                follower.map(|machine| machine.number)
             }
         }
+    }
+
+    /// Returns the machine of the node that `who` currently selects.
+    pub(super) fn machine(&self, who: NodeSelector) -> Option<&Machine> {
+        self.fleet.machine(self.resolve(who)?)
     }
 
     /// Performs an action. Does nothing if the action's target node does not exist.
@@ -71,7 +73,7 @@ impl Run {
             Action::Pause(who) => self.on_incarnation(*who, Incarnation::pause),
             Action::Resume(who) => self.on_incarnation(*who, Incarnation::resume),
             Action::Slow(who, ms) => self.on_incarnation(*who, |incarnation| incarnation.set_lag(ms * MILLISECOND)),
-            Action::ClockSkew(who, ms) => self.set_date(*who, *ms),
+            Action::ClockSkew(who, ms) => self.machine(*who).map(|machine| machine.clock.set_wall_offset(*ms)),
             Action::PowerLossDuringIo(who, operations) => {
                 self.on_faulty_disk(*who, |disk| disk.lose_power_after(*operations))
             }
@@ -92,8 +94,8 @@ impl Run {
                 .resolve(*who)
                 .map(|number| self.network.block_port(Host(number), HTTP_PORT)),
             Action::Repeat(who, port) => {
-                let number = self.resolve(*who)?;
-                (self.network.repeat(Host(number), port_of(*port)) > 0).then_some(())
+                let port = if *port == Port::Peers { PEER_PORT } else { HTTP_PORT };
+                (self.network.repeat(Host(self.resolve(*who)?), port) > 0).then_some(())
             }
             Action::On(event, action) => self.arm(*event, action),
             Action::Restart(who, ms) => self.restart(*who, *ms),
@@ -126,20 +128,11 @@ impl Run {
             Action::Binary(who, level) => self.fleet.set_binary(self.resolve(*who)?, Level(*level)),
             Action::Raise => self.raise(&self.operator),
             Action::Set(name, value) => self.set(name, *value),
-            Action::PartitionClusters | Action::RaiseSecond | Action::Migrate | Action::Switch(_) | Action::Reopen => {
-                self.between_clusters(action)
-            }
-            Action::Vote(_)
-            | Action::Expect
-            | Action::AbortMembershipChange
-            | Action::Lead(_)
-            | Action::Drain(_)
-            | Action::Wipe(_)
-            | Action::Copy(_)
-            | Action::RestoreCopy(_)
-            | Action::RestoreCopyIfDetectable(_)
-            | Action::Recover(_)
-            | Action::RecoverWithout(_) => self.change_members(action),
+            Action::PartitionClusters => self.partition_clusters(),
+            Action::RaiseSecond => self.raise(&self.second_operator),
+            Action::Migrate => self.migrate(),
+            Action::Switch(hold_ms) => self.switch(*hold_ms),
+            Action::Reopen => self.reopen(),
             Action::RecoverFounder => self.recover_founder(),
             Action::OpenSessions => self.open_sessions(),
             Action::Join => self.fleet.add(false).map(|number| self.fleet.start(number)),
@@ -148,18 +141,16 @@ impl Run {
                 self.heal();
                 Some(())
             }
-            other => unreachable!("{other} has no implementation"),
+            other => self.change_members(other),
         }
     }
 
     fn on_incarnation(&self, who: NodeSelector, change: impl FnOnce(&Incarnation)) -> Option<()> {
-        let number = self.resolve(who)?;
-        self.fleet.machine(number)?.incarnation.as_ref().map(change)
+        self.machine(who)?.incarnation.as_ref().map(change)
     }
 
     fn on_disk(&self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
-        let number = self.resolve(who)?;
-        self.fleet.machine(number).map(|machine| change(&machine.disk))
+        self.machine(who).map(|machine| change(&machine.disk))
     }
 
     /// Injects a disk fault. From now on, an exit of the node is not a violation.
@@ -229,7 +220,7 @@ impl Run {
         self.operate(async move { Ok(operator.admin().trim_stream(TRANSFERS, before).await.map(drop)?) })
     }
 
-    pub(super) fn raise(&self, operator: &Operator) -> Option<()> {
+    fn raise(&self, operator: &Operator) -> Option<()> {
         let (operator, request) = (operator.clone(), RaiseRequest::default());
         self.operate(async move { Ok(operator.admin().raise_level(&request).await.map(drop)?) })
     }
@@ -290,27 +281,16 @@ impl Run {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let number = self.resolve(who)?;
-        let machine = self.fleet.machine(number)?;
-        let cluster = machine.observed.lock().cluster.clone()?;
+        let machine = self.machine(who)?;
+        let cluster = machine.cluster()?;
         let incarnation = machine.incarnation.as_ref()?;
         incarnation.environment.spawn("operator's question", ask(cluster));
         Some(())
     }
 
-    fn set_date(&self, who: NodeSelector, off_ms: i64) -> Option<()> {
-        let machine = self.fleet.machine(self.resolve(who)?)?;
-        machine.clock.set_wall_offset(off_ms);
-        Some(())
-    }
-
     fn remove(&mut self, who: NodeSelector, area: Area) -> Option<()> {
         let number = self.resolve(who)?;
-        let machine = self
-            .fleet
-            .machine(number)
-            .filter(|machine| machine.incarnation.is_none())?;
-        let disk = machine.offline_disk();
+        let disk = self.stopped_machine(who)?.offline_disk();
         self.excuse_damage(number, area);
         let part = directory(area).trim_matches('/');
         let entries = disk.list(&data()).ok()?;
@@ -326,11 +306,7 @@ impl Run {
 
     /// Orders a rebuild of a stopped node, as `seachange rebuild` does.
     pub(super) fn rebuild(&mut self, number: Number) {
-        let Some(machine) = self
-            .fleet
-            .machine(number)
-            .filter(|machine| machine.incarnation.is_none())
-        else {
+        let Some(machine) = self.stopped_machine(NodeSelector::Node(number)) else {
             return;
         };
         let ordered = request_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
@@ -343,7 +319,7 @@ impl Run {
     /// Clears all faults, and starts or resumes every node that was not removed.
     pub(super) fn heal(&mut self) {
         self.network.heal();
-        for number in 1..=u8::try_from(self.fleet.machines.len()).unwrap_or(u8::MAX) {
+        for number in self.numbers() {
             let Some(machine) = self.fleet.machine(number) else {
                 continue;
             };
@@ -358,13 +334,6 @@ impl Run {
             }
         }
         self.to_start.clear();
-    }
-}
-
-fn port_of(port: Port) -> u16 {
-    match port {
-        Port::Peers => PEER_PORT,
-        Port::Clients => HTTP_PORT,
     }
 }
 

@@ -74,30 +74,32 @@ impl Run {
         let Some(cluster) = self.any_cluster() else {
             return Ok(Err("no node is running".to_owned()));
         };
-        Ok(
-            match self.run_as_operator(SETTLE_MAX, balances(cluster, Consistency::Linearizable))? {
-                Some(read) => read.map_err(|error| error.to_string()),
-                None => Err("the read timed out".to_owned()),
-            },
-        )
+        let read = self.run_as_operator(SETTLE_MAX, balances(cluster, Consistency::Linearizable))?;
+        let read = read.ok_or_else(|| "the read timed out".to_owned());
+        Ok(read.and_then(|read| read.map_err(|error| error.to_string())))
     }
 }
 
 /// Reads each account's balance from a node.
 pub(super) async fn balances(cluster: Arc<dyn Cluster>, consistency: Consistency) -> Result<Copied, ReadError> {
     let (application, table) = FOLLOWED;
-    let read = Read::Scan {
-        application: application.to_owned(),
-        table: table.to_owned(),
-        start: bytes::Bytes::new(),
-        end: None,
-        limit: usize::MAX,
-        reverse: false,
-    };
+    let read = scan_all(application, table);
     let pairs = match cluster.read(read, consistency).await?.value {
         ReadValue::Pairs { pairs, .. } => pairs,
         _ => Vec::new(),
     };
     let rows = pairs.into_iter().map(|(key, document)| (key, balance(&document)));
     Ok(rows.collect())
+}
+
+/// Returns a request for all rows of a table or an index.
+pub(super) fn scan_all(application: &str, table: &str) -> Read {
+    Read::Scan {
+        application: application.to_owned(),
+        table: table.to_owned(),
+        start: bytes::Bytes::new(),
+        end: None,
+        limit: usize::MAX,
+        reverse: false,
+    }
 }

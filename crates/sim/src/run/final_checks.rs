@@ -7,11 +7,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use client::wire::EventRecord;
-use machine::{
-    Cluster, Consistency, Event, Index, NodeId, Offset, Read, ReadError, ReadValue, TimeMs, name_of, row_key,
-};
+use machine::{Cluster, Consistency, Event, Index, NodeId, Offset, ReadError, ReadValue, TimeMs, name_of, row_key};
 
 use super::Run;
+use super::feed_check::scan_all;
 use crate::fleet::{FIRST, Machine, Number};
 use crate::oracles::ending;
 use crate::oracles::watch::{Finding, Watch};
@@ -36,15 +35,10 @@ impl Run {
         let wanted = before + 3 * self.clients.len().min(4) as u64;
         let served = self.until(SETTLE_MAX, |run| run.shared.history.lock().acknowledged >= wanted)?;
         if !served {
-            let now = self.shared.history.lock().acknowledged;
-            return Err((
-                "liveness",
-                format!(
-                    "only {} commands were acknowledged after the faults: {}",
-                    now - before,
-                    self.describe_nodes()
-                ),
-            ));
+            let count = self.shared.history.lock().acknowledged - before;
+            let nodes = self.describe_nodes();
+            let what = format!("only {count} commands were acknowledged after the faults: {nodes}");
+            return Err(("liveness", what));
         }
         self.shared.stop.store(true, Ordering::Relaxed);
         let ended = self.until(SETTLE_MAX, |run| Arc::strong_count(&run.shared) == 1)?;
@@ -52,10 +46,15 @@ impl Run {
             return Err(("liveness", "a client is still waiting for a response".to_owned()));
         }
         self.finish_workloads()?;
-        if !self.until(SETTLE_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
-        }
+        self.await_agreement()?;
         self.check_ending()
+    }
+
+    fn await_agreement(&mut self) -> Result<(), Finding> {
+        if self.until(SETTLE_MAX, Run::agrees)? {
+            return Ok(());
+        }
+        Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())))
     }
 
     /// Returns whether every running node is serving, and has the same state as the other nodes of its cluster.
@@ -65,16 +64,13 @@ impl Run {
     }
 
     fn agrees_in(&self, founder: Number) -> bool {
-        let running = self
-            .fleet
-            .of_cluster(founder)
-            .filter(|machine| machine.incarnation.is_some());
+        let machines = self.fleet.of_cluster(founder);
+        let running = machines.filter(|machine| machine.incarnation.is_some());
         let mut seen = Vec::new();
         for machine in running {
-            let Some(status) = machine.status() else { return false };
-            if !has_one_membership(machine) {
+            let Some(status) = machine.status().filter(|_| has_one_membership(machine)) else {
                 return false;
-            }
+            };
             seen.push(status);
         }
         let Some(first) = seen.first() else { return false };
@@ -118,9 +114,7 @@ impl Run {
     fn check_ending(&mut self) -> Result<(), Finding> {
         self.check_clusters()?;
         // The migrations may have appended entries during the previous check.
-        if !self.until(SETTLE_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
-        }
+        self.await_agreement()?;
         let mut streams = BTreeMap::new();
         for number in self.members() {
             let (start, events) = self.read_stream(number)?;
@@ -129,9 +123,7 @@ impl Run {
         }
         ending::check_streams(&streams)?;
         // Reading the streams may have revealed corruption, so wait for its repair.
-        if !self.until(SETTLE_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
-        }
+        self.await_agreement()?;
         // A step that is due may not have been taken yet, so retry once.
         if self.check_changes().is_err() {
             self.advance(self.world.now() + CHANGE_MAX)?;
@@ -164,8 +156,7 @@ impl Run {
         while self.world.now() < end {
             // The node may have just restarted from a snapshot, and may not have all events yet.
             self.until(SETTLE_MAX, Run::agrees)?;
-            let shown = self.fleet.machine(number).map(|machine| machine.observed.clone());
-            if let Some(cluster) = shown.and_then(|shown| shown.lock().cluster.clone()) {
+            if let Some(cluster) = self.fleet.machine(number).and_then(Machine::cluster) {
                 match self.run_as_operator(SETTLE_MAX, whole_stream(cluster))? {
                     Some(Ok(events)) => return Ok(events),
                     Some(Err(error)) => last_error = error.to_string(),
@@ -203,19 +194,14 @@ impl Run {
         if names.is_empty() {
             return Ok(());
         }
-        let rows = self.keys(&cluster, "accounts".to_owned())?;
+        let rows = self.keys(&cluster, "accounts")?;
         for name in names {
-            let mut listed: Vec<Bytes> = self.keys(&cluster, name.clone())?;
-            listed
-                .iter_mut()
-                .for_each(|position| *position = position.slice_ref(row_key(position)));
+            let positions = self.keys(&cluster, &name)?;
+            let mut listed: Vec<Bytes> = positions.iter().map(|it| it.slice_ref(row_key(it))).collect();
             listed.sort();
             if listed != rows {
-                let what = format!(
-                    "{name} differs from its table: it has {} rows, and the table has {}",
-                    listed.len(),
-                    rows.len()
-                );
+                let (listed, rows) = (listed.len(), rows.len());
+                let what = format!("{name} differs from its table: it has {listed} rows, and the table has {rows}");
                 return Err(("indexes have all rows", what));
             }
         }
@@ -223,16 +209,8 @@ impl Run {
     }
 
     /// Reads the keys of a ledger table or index from a node.
-    fn keys(&mut self, cluster: &Arc<dyn Cluster>, table: String) -> Result<Vec<Bytes>, Finding> {
-        let (cluster, name) = (cluster.clone(), table.clone());
-        let read = Read::Scan {
-            application: "ledger".to_owned(),
-            table,
-            start: Bytes::new(),
-            end: None,
-            limit: usize::MAX,
-            reverse: false,
-        };
+    fn keys(&mut self, cluster: &Arc<dyn Cluster>, name: &str) -> Result<Vec<Bytes>, Finding> {
+        let (cluster, read) = (cluster.clone(), scan_all("ledger", name));
         match self.run_as_operator(SETTLE_MAX, async move { cluster.read(read, Consistency::Stale).await })? {
             Some(Ok(response)) => match response.value {
                 ReadValue::Pairs { pairs, .. } => Ok(pairs.into_iter().map(|(key, _)| key).collect()),
@@ -252,9 +230,8 @@ impl Run {
 
     /// Returns any serving node of the cluster that serves the clients.
     pub(super) fn any_cluster(&self) -> Option<Arc<dyn Cluster>> {
-        self.fleet
-            .of_cluster(self.serving().unwrap_or(FIRST))
-            .find_map(|machine| machine.observed.lock().cluster.clone())
+        let founder = self.serving().unwrap_or(FIRST);
+        self.fleet.of_cluster(founder).find_map(Machine::cluster)
     }
 
     /// Returns the numbers of the serving cluster's nodes, except those that were removed.
@@ -273,7 +250,7 @@ impl Run {
 /// Returns whether the catalog's members match the Raft configuration. In etcd, two such records of the membership have
 /// diverged (etcd #13196, #19557 and #20793).
 fn has_one_membership(machine: &Machine) -> bool {
-    let Some(cluster) = machine.observed.lock().cluster.clone() else {
+    let Some(cluster) = machine.cluster() else {
         return false;
     };
     let (status, catalog) = (cluster.status(), cluster.catalog());

@@ -20,6 +20,7 @@ use crate::world::{Host, JournalBackend, Nanos, SECOND};
 pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
 
 impl Run {
+    /// Performs an action that concerns the members. [`Run::perform`] handles all other actions of the operator.
     pub(super) fn change_members(&mut self, action: &Action) -> Option<()> {
         let (lead, drained) = (Some(true), Some(true));
         match action {
@@ -37,7 +38,7 @@ impl Run {
             Action::RestoreCopyIfDetectable(who) => self.put_back_if_detectable(*who),
             Action::Recover(who) => self.recover(self.resolve(*who)?),
             Action::RecoverWithout(nodes) => self.recover_without(nodes),
-            _ => None,
+            other => unreachable!("{other} has no implementation"),
         }
     }
 
@@ -111,10 +112,8 @@ impl Run {
 
     fn copy_is_detectable(&self, number: Number) -> Option<()> {
         let leader = self.fleet.leader(FIRST).filter(|leader| *leader != number)?;
-        let (leader, own) = (
-            self.fleet.machine(leader)?.status()?,
-            self.fleet.machine(number)?.status()?,
-        );
+        let leader = self.fleet.machine(leader)?.status()?;
+        let own = self.fleet.machine(number)?.status()?;
         let matched = leader.members.iter().find(|member| member.node == own.node)?.matched?;
         // The copy may also hold entries that were not yet synced.
         let copied = self.copies.get(&number)?.0 + node::limits::ENTRIES_IN_FLIGHT_MAX as u64;
@@ -122,16 +121,13 @@ impl Run {
     }
 
     /// Returns the node's machine if the node is not running.
-    fn stopped_machine(&self, who: NodeSelector) -> Option<&Machine> {
-        let machine = self.fleet.machine(self.resolve(who)?);
-        machine.filter(|machine| machine.incarnation.is_none())
+    pub(super) fn stopped_machine(&self, who: NodeSelector) -> Option<&Machine> {
+        self.machine(who).filter(|machine| machine.incarnation.is_none())
     }
 
     /// Recovers the cluster from the data of a stopped node.
     fn recover(&self, number: Number) -> Option<()> {
-        self.fleet
-            .machine(number)
-            .filter(|machine| machine.incarnation.is_none())?;
+        self.stopped_machine(NodeSelector::Node(number))?;
         self.workloads.abandon();
         self.operate(recover_from(self.data_directories(&[number]), true))
     }

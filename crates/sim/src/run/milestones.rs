@@ -14,7 +14,7 @@ impl Run {
         let steps = Event::TAKEOVER.into_iter().chain(Event::MEMBERS);
         let expected: Vec<Event> = steps.filter(|event| self.triggers.expects(*event)).collect();
         let machine = self.fleet.machine(number).filter(|_| !expected.is_empty())?;
-        let cluster = machine.observed.lock().cluster.clone()?;
+        let cluster = machine.cluster()?;
         let status = Some(cluster.status()).filter(|status| status.role == Role::Leader)?;
         let catalog = cluster.catalog();
         for event in expected {

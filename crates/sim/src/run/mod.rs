@@ -32,7 +32,7 @@ use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
 use crate::script::{Action, Event, Script, Statement};
 use crate::workloads::{Workload, Workloads};
-use crate::world::{Host, Incarnation, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
+use crate::world::{Host, Incarnation, IncarnationId, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
 
 /// The operator's machine. The clients' machines have the following numbers.
 const OPERATOR: Host = Host(100);
@@ -229,8 +229,7 @@ impl Run {
                 Statement::Wait(time) => self.advance(self.world.now() + time)?,
                 Statement::Await(event, limit) => self.await_event(event, limit)?,
                 Statement::Until(condition) => {
-                    let met = self.until(UNTIL_MAX, |run| run.is_met(&condition))?;
-                    if !met {
+                    if !self.until(UNTIL_MAX, |run| run.is_met(&condition))? {
                         return Err(("liveness", format!("timed out waiting for: {condition}")));
                     }
                 }
@@ -261,8 +260,7 @@ impl Run {
                 count => second_operator.install(count).await,
             }
         };
-        let done = self.run_as_operator(SET_UP_MAX, set_up)?;
-        match done {
+        match self.run_as_operator(SET_UP_MAX, set_up)? {
             Some(Ok(())) => {}
             Some(Err(error)) => return Err(("set-up", format!("{error:#}"))),
             None => return Err(("set-up", "the cluster was not set up in time".to_owned())),
@@ -273,13 +271,8 @@ impl Run {
             let rng = Rng::new(script.seed, "clients").split(number);
             let incarnation = start_client_machine(&self.world, &self.network, &rng, host);
             let rest = Duration::from_millis(script.rest_ms);
-            let sender = Sender::new(
-                &self.shared,
-                incarnation.environment.clone(),
-                number,
-                rng.split(3),
-                rest,
-            );
+            let environment = incarnation.environment.clone();
+            let sender = Sender::new(&self.shared, environment, number, rng.split(3), rest);
             let sender = sender.map_err(|error| ("set-up", error.to_string()))?;
             incarnation.environment.spawn("client", sender.run());
             self.clients.push(incarnation);
@@ -343,7 +336,9 @@ impl Run {
         if due <= self.world.now() {
             self.start_due();
         }
-        self.check_panics()?;
+        if let Some(panic) = self.world.take_panics().into_iter().next() {
+            return Err(("no panic", panic));
+        }
         if let Step::Ran(incarnation, name) = stepped {
             self.check_after_step(incarnation, name)?;
         }
@@ -353,27 +348,13 @@ impl Run {
 
     fn start_due(&mut self) {
         let now = self.world.now();
-        let (due, later) = self.to_start.drain(..).partition(|(at, _)| *at <= now);
-        self.to_start = later;
-        let due: Vec<(Nanos, Number)> = due;
-        for (_, number) in due {
+        for (_, number) in self.to_start.extract_if(.., |(at, _)| *at <= now) {
             self.fleet.start(number);
         }
     }
 
-    fn check_panics(&mut self) -> Result<(), Finding> {
-        match self.world.take_panics().into_iter().next() {
-            Some(panic) => Err(("no panic", panic)),
-            None => Ok(()),
-        }
-    }
-
     /// Checks the process whose task has just run.
-    fn check_after_step(
-        &mut self,
-        incarnation: crate::world::IncarnationId,
-        name: &'static str,
-    ) -> Result<(), Finding> {
+    fn check_after_step(&mut self, incarnation: IncarnationId, name: &'static str) -> Result<(), Finding> {
         self.check_messages()?;
         self.check_logged_errors(incarnation)?;
         if let Some(number) = self.fleet.reap(incarnation) {
@@ -419,10 +400,8 @@ impl Run {
             || (self.poisoned && machine.has_logged(node::log_code::ENTRY_FAILED))
             || self.excused.contains(&number);
         if let Some(reason) = reason.as_ref().filter(|_| !is_expected) {
-            return Err((
-                "no unexpected exits",
-                format!("node {number} exited unexpectedly: {reason}"),
-            ));
+            let what = format!("node {number} exited unexpectedly: {reason}");
+            return Err(("no unexpected exits", what));
         }
         // After the faults have ended, a node that was still stopping on request must be restarted too.
         if reason.is_some() || machine.powered_off || self.faults_ended {
@@ -436,7 +415,7 @@ impl Run {
 
     fn end(mut self, script: Script, violation: Option<Violation>) -> Report {
         let (sum, text) = self.world.with_trace(|trace| (trace.sum(), trace.text().to_owned()));
-        for machine in 1..=u8::try_from(self.fleet.machines.len()).unwrap_or(u8::MAX) {
+        for machine in self.numbers() {
             self.fleet.kill(machine);
         }
         for incarnation in self.clients.drain(..) {

@@ -30,9 +30,8 @@ impl Run {
         incarnation.environment.spawn("sessions", async move {
             while !shared.stop.load(Ordering::Relaxed) {
                 if let Ok(session) = client.open_session().await {
-                    let now = shared.world.now();
-                    issued.lock().record(session, now);
-                    shared.history.lock().acknowledge(now);
+                    issued.lock().record(session, shared.world.now());
+                    shared.history.lock().acknowledged += 1;
                 }
                 environment.sleep(OPENER_PAUSE).await;
             }

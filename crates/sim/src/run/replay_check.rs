@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use environment::Environment;
-use host::{NativeApplication, Registry};
+use host::Registry;
 use machine::{Catalog, Index, LEVEL_MAX, StateDigest};
 use node::replay::Archive;
 
@@ -32,11 +32,7 @@ impl Run {
             return Ok(());
         };
         self.fleet.request_stop(number);
-        let is_gone = |run: &Run| {
-            run.fleet
-                .machine(number)
-                .is_none_or(|machine| machine.incarnation.is_none())
-        };
+        let is_gone = |run: &Run| run.fleet.machine(number).is_none_or(|it| it.incarnation.is_none());
         if !self.until(STOP_MAX, is_gone)? {
             return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
@@ -48,7 +44,7 @@ impl Run {
         // Skip nodes that have had disk faults, because their files may contain undetected corruption.
         let is_valid = |machine: &&Machine| !self.excused.contains(&machine.number);
         let serving = self.fleet.machines.iter().filter(is_valid).filter_map(|machine| {
-            let cluster = machine.observed.lock().cluster.clone()?;
+            let cluster = machine.cluster()?;
             let mut environment = machine.incarnation.as_ref()?.environment.clone();
             environment.disk = machine.offline_disk();
             let (catalog, status) = (cluster.catalog(), cluster.status());
@@ -73,12 +69,7 @@ impl Run {
 fn replay(environment: Environment, expected: &NodeState) -> Result<(), String> {
     let failed = |error: node::replay::Error| error.to_string();
     let archive = Archive::open(&environment, &data(), None).map_err(failed)?;
-    let registry = Registry::new(vec![
-        NativeApplication::poison(),
-        crate::workloads::application(),
-        crate::workloads::expiry_application(),
-        crate::workloads::removable_application(),
-    ]);
+    let registry = Registry::new(crate::workloads::native_applications());
     let mut replay = archive
         .replay(&registry, None, Some(expected.applied))
         .map_err(failed)?;

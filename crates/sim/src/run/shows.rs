@@ -5,7 +5,7 @@ use machine::{Catalog, TimeMs};
 use seachange::commands::cluster::status;
 
 use super::Run;
-use crate::fleet::FIRST;
+use crate::fleet::{FIRST, Machine};
 use crate::oracles::watch::Finding;
 use crate::script::{Condition, Topic};
 use crate::world::{Nanos, SECOND};
@@ -16,23 +16,16 @@ const STATUS_MAX: Nanos = 70 * SECOND;
 impl Run {
     /// Returns whether a condition that a script waits for is met.
     pub(super) fn is_met(&self, condition: &Condition) -> bool {
-        let status = |who| {
-            self.resolve(who)
-                .and_then(|number| self.fleet.machine(number)?.status())
-        };
+        let status = |who| self.machine(who)?.status();
         match condition {
             Condition::Leader => self.fleet.leader(FIRST).is_some(),
             Condition::Serving(who) => status(*who).is_some(),
             Condition::Parked(who) => status(*who).is_some_and(|status| status.parked.is_some()),
             Condition::Applying(who) => {
-                let machine = self.resolve(*who).and_then(|number| self.fleet.machine(number));
-                let committed = machine.map(|machine| self.committed(machine.founder));
+                let committed = self.machine(*who).map(|machine| self.committed(machine.founder));
                 status(*who).is_some_and(|status| status.parked.is_none() && Some(status.applied) >= committed)
             }
-            Condition::Stopped(who) => {
-                let machine = self.resolve(*who).and_then(|number| self.fleet.machine(number));
-                machine.is_some_and(|machine| machine.unrequested_exit().is_some())
-            }
+            Condition::Stopped(who) => self.machine(*who).and_then(Machine::unrequested_exit).is_some(),
             Condition::Change(application, stage) => {
                 let last = self.last_change(application);
                 last.is_some_and(|(name, _)| name == stage.name())
@@ -59,14 +52,8 @@ impl Run {
                 });
                 versions.collect::<Vec<_>>().join(", ")
             }),
-            Topic::Parked => self.each(|run, number| {
-                let status = run.fleet.machine(number)?.status()?;
-                Some(without_numbers(&status.parked?))
-            }),
-            Topic::Stopped => self.each(|run, number| {
-                let reason = run.fleet.machine(number)?.unrequested_exit()?;
-                Some(without_numbers(&reason))
-            }),
+            Topic::Parked => self.each(|machine| Some(without_numbers(&machine.status()?.parked?))),
+            Topic::Stopped => self.each(|machine| Some(without_numbers(&machine.unrequested_exit()?))),
             Topic::Change(application) => match self.last_change(application) {
                 Some((stage, blockers)) => {
                     let mut lines = vec![stage];
@@ -75,21 +62,16 @@ impl Run {
                 }
                 None => vec!["no change".to_owned()],
             },
-            Topic::Streams => self.each(|run, number| {
-                let cluster = run.fleet.machine(number)?.observed.lock().cluster.clone()?;
-                let streams = cluster.streams().into_iter();
+            Topic::Streams => self.each(|machine| {
+                let streams = machine.cluster()?.streams().into_iter();
                 let shown = streams.map(|(name, status)| match status.start.0 {
                     0 => format!("{name} whole"),
                     _ => format!("{name} trimmed"),
                 });
                 Some(shown.collect::<Vec<_>>().join(", "))
             }),
-            Topic::Leader => vec![
-                self.fleet
-                    .leader(FIRST)
-                    .map_or("no leader", |_| "a leader exists")
-                    .to_owned(),
-            ],
+            Topic::Leader if self.fleet.leader(FIRST).is_some() => vec!["a leader exists".to_owned()],
+            Topic::Leader => vec!["no leader".to_owned()],
             Topic::Takeovers => self.takeovers(),
             Topic::Elections => {
                 let term = self.term();
@@ -118,25 +100,17 @@ impl Run {
 
     /// Returns the highest term of any node.
     pub(super) fn term(&self) -> machine::Term {
-        let statuses = self
-            .numbers()
-            .into_iter()
-            .filter_map(|number| self.fleet.machine(number)?.status());
+        let statuses = self.fleet.machines.iter().filter_map(Machine::status);
         statuses.map(|status| status.term).max().unwrap_or_default()
     }
 
-    fn each(&self, line: impl Fn(&Run, u8) -> Option<String>) -> Vec<String> {
-        let lines = self.numbers().into_iter();
-        lines
-            .filter_map(|number| Some(format!("{number}: {}", line(self, number)?)))
-            .collect()
+    fn each(&self, line: impl Fn(&Machine) -> Option<String>) -> Vec<String> {
+        let numbered = |machine: &Machine| Some(format!("{}: {}", machine.number, line(machine)?));
+        self.fleet.machines.iter().filter_map(numbered).collect()
     }
 
     fn of_each(&self, line: impl Fn(&Catalog) -> String) -> Vec<String> {
-        self.each(|run, number| {
-            let cluster = run.fleet.machine(number)?.observed.lock().cluster.clone()?;
-            Some(line(&cluster.catalog()))
-        })
+        self.each(|machine| Some(line(&machine.cluster()?.catalog())))
     }
 
     /// Returns the stage and blockers of an application's last change.
@@ -156,13 +130,10 @@ impl Run {
 pub(super) fn without_numbers(text: &str) -> String {
     let mut out = String::new();
     for letter in text.chars() {
-        match letter {
-            digit if digit.is_ascii_digit() => {
-                if !out.ends_with('#') {
-                    out.push('#');
-                }
-            }
-            other => out.push(other),
+        if !letter.is_ascii_digit() {
+            out.push(letter);
+        } else if !out.ends_with('#') {
+            out.push('#');
         }
     }
     out

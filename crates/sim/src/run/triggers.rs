@@ -102,15 +102,10 @@ impl Run {
     /// Performs the scheduled actions whose time has come, in the order in which they were scheduled.
     pub(super) fn run_due_actions(&mut self) {
         while let Some(at) = self.triggers.scheduled.iter().position(|it| it.at <= self.world.now()) {
-            let Scheduled {
-                cause,
-                that,
-                action: act,
-                ..
-            } = self.triggers.scheduled.remove(at);
-            self.acted.extend(cause.map(|event| event.to_string()));
-            let outer = std::mem::replace(&mut self.triggers.that, that);
-            self.act(&act);
+            let due = self.triggers.scheduled.remove(at);
+            self.acted.extend(due.cause.map(|event| event.to_string()));
+            let outer = std::mem::replace(&mut self.triggers.that, due.that);
+            self.act(&due.action);
             self.triggers.that = outer;
         }
     }

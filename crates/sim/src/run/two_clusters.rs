@@ -10,9 +10,8 @@ use super::Run;
 use super::feed_check::balances;
 use super::final_checks::SETTLE_MAX;
 use super::shows::without_numbers;
-use crate::fleet::{FIRST, Number};
+use crate::fleet::{FIRST, Machine, Number};
 use crate::oracles::watch::Finding;
-use crate::script::Action;
 use crate::world::{Host, SECOND};
 
 impl Run {
@@ -35,8 +34,7 @@ impl Run {
 
     /// Returns the node of a cluster with the highest applied index.
     pub(super) fn newest(&self, founder: Number) -> Option<Arc<dyn Cluster>> {
-        let serving = self.fleet.of_cluster(founder);
-        let serving = serving.filter_map(|machine| machine.observed.lock().cluster.clone());
+        let serving = self.fleet.of_cluster(founder).filter_map(Machine::cluster);
         serving.max_by_key(|cluster| cluster.status().applied)
     }
 
@@ -51,19 +49,8 @@ impl Run {
         self.idle().is_some_and(|cluster| all_follow(&cluster.catalog()))
     }
 
-    pub(super) fn between_clusters(&self, action: &Action) -> Option<()> {
-        match action {
-            Action::PartitionClusters => self.partition_clusters(),
-            Action::RaiseSecond => self.raise(&self.second_operator),
-            Action::Migrate => self.migrate(),
-            Action::Switch(hold_ms) => self.switch(*hold_ms),
-            Action::Reopen => self.reopen(),
-            _ => None,
-        }
-    }
-
     /// Cuts every link between the two clusters.
-    fn partition_clusters(&self) -> Option<()> {
+    pub(super) fn partition_clusters(&self) -> Option<()> {
         let second = self.second_founder()?;
         let numbers = |founder| self.fleet.of_cluster(founder).map(|machine| machine.number);
         for one in numbers(FIRST) {
@@ -77,14 +64,14 @@ impl Run {
     }
 
     /// Starts migrations from the first cluster to the second.
-    fn migrate(&self) -> Option<()> {
+    pub(super) fn migrate(&self) -> Option<()> {
         self.second_founder()?;
         let (here, there) = (self.operator.clone(), self.second_operator.clone());
         self.operate(async move { there.follow(&here).await })
     }
 
     /// Starts a takeover by the cluster that is not serving.
-    fn switch(&self, hold_ms: u64) -> Option<()> {
+    pub(super) fn switch(&self, hold_ms: u64) -> Option<()> {
         let (here, there) = (self.operator.clone(), self.second_operator.clone());
         let is_first = self.serving()? == FIRST;
         self.second_founder()?;
@@ -98,7 +85,7 @@ impl Run {
     }
 
     /// Asks the first cluster to resume serving.
-    fn reopen(&self) -> Option<()> {
+    pub(super) fn reopen(&self) -> Option<()> {
         let operator = self.operator.clone();
         self.operate(async move {
             let request = ReopenRequest { force: false };
@@ -132,10 +119,8 @@ impl Run {
         if !self.until(SETTLE_MAX, is_decided)? {
             let states =
                 [FIRST, second].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
-            return Err((
-                "liveness",
-                format!("the serving cluster is still undecided: {states:?}"),
-            ));
+            let what = format!("the serving cluster is still undecided: {states:?}");
+            return Err(("liveness", what));
         }
         let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(second)) else {
             return Ok(());
@@ -143,10 +128,8 @@ impl Run {
         let (first, other) = (first.catalog(), other.catalog());
         let both = first.serves() && other.serves() && other.cluster.service.predecessors.contains(&first.cluster.id);
         if both {
-            return Err((
-                "one cluster serves",
-                "both clusters serve the first cluster's clients".to_owned(),
-            ));
+            let what = "both clusters serve the first cluster's clients".to_owned();
+            return Err(("one cluster serves", what));
         }
         self.check_copies()
     }
@@ -191,11 +174,8 @@ impl Run {
     }
 
     fn balances_of(&mut self, cluster: Arc<dyn Cluster>) -> Result<BTreeMap<bytes::Bytes, i64>, Finding> {
-        let read = balances(cluster, machine::Consistency::Stale);
-        Ok(self
-            .run_as_operator(SETTLE_MAX, read)?
-            .and_then(Result::ok)
-            .unwrap_or_default())
+        let read = self.run_as_operator(SETTLE_MAX, balances(cluster, machine::Consistency::Stale))?;
+        Ok(read.and_then(Result::ok).unwrap_or_default())
     }
 }
 

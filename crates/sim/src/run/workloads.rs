@@ -22,10 +22,8 @@ impl Run {
         if script.second_nodes > 0
             && let Some(workload) = script.workloads.iter().find(|it| !it.supports_takeover())
         {
-            return Err((
-                "set-up",
-                format!("the {workload} workload does not support two clusters"),
-            ));
+            let what = format!("the {workload} workload does not support two clusters");
+            return Err(("set-up", what));
         }
         let target = Target {
             addresses: self.addresses.clone(),

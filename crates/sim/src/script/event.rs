@@ -1,7 +1,6 @@
 //! Events on which a script can trigger an action, as in `on fenced kill leader`.
 
 use std::fmt;
-use std::str::FromStr;
 
 /// Something that happens at a node, and that a script can wait for or react to.
 ///
@@ -74,7 +73,7 @@ impl Event {
         Event::FinalAppended,
     ];
 
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Event::Append => "append",
             Event::AppendAck => "append-ack",
@@ -100,23 +99,5 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(self.name())
-    }
-}
-
-/// A word that is not the name of an [`Event`].
-#[derive(Debug, thiserror::Error)]
-#[error("{0:?} is not an event")]
-pub struct UnknownEvent(String);
-
-impl FromStr for Event {
-    type Err = UnknownEvent;
-
-    fn from_str(word: &str) -> Result<Event, UnknownEvent> {
-        let mut all = Event::TAKEOVER
-            .into_iter()
-            .chain(Event::MEMBERS)
-            .chain(Event::CONSENSUS);
-        all.find(|event| event.name() == word)
-            .ok_or_else(|| UnknownEvent(word.to_owned()))
     }
 }

@@ -23,7 +23,7 @@ mod read;
 mod write;
 
 pub use action::{Action, Area, NodeSelector, Port};
-pub use event::{Event, UnknownEvent};
+pub use event::Event;
 pub use read::Error;
 
 use crate::fleet::{Number, Sizes};

@@ -2,7 +2,8 @@ use std::str::FromStr;
 
 use client::wire::Stage;
 
-use super::{Action, Area, Condition, NodeSelector, Port, Script, Statement, Topic};
+use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, Statement, Topic};
+use crate::workloads::Workload;
 use crate::world::{FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
@@ -57,7 +58,7 @@ impl Script {
             ["level", value] => self.level = Some(number(value)?),
             ["clients", value] => self.clients = number(value)?,
             ["rest-ms", value] => self.rest_ms = number(value)?,
-            ["workload", name] => self.workloads.push(named(name)?),
+            ["workload", name] => self.workloads.push(workload(name)?),
             ["log-segment-bytes", value] => self.sizes.log_segment_bytes = number(value)?,
             ["snapshot-log-bytes", value] => self.sizes.snapshot_log_bytes = number(value)?,
             ["log-keep-entries", value] => self.sizes.log_keep_entries = number(value)?,
@@ -70,13 +71,11 @@ impl Script {
 
     fn read_statement(&mut self, line: &str) -> ParseResult<()> {
         if let Some(recorded) = line.strip_prefix("  ") {
-            return match self.statements.last_mut() {
-                Some(Statement::Show(_, lines)) => {
-                    lines.push(recorded.to_owned());
-                    Ok(())
-                }
-                Some(_) | None => Err("only the recorded output of a show statement may be indented".to_owned()),
+            let Some(Statement::Show(_, lines)) = self.statements.last_mut() else {
+                return Err("only the recorded output of a show statement may be indented".to_owned());
             };
+            lines.push(recorded.to_owned());
+            return Ok(());
         }
         if let Some(comment) = line.strip_prefix('#') {
             self.statements.push(Statement::Comment(comment.to_owned()));
@@ -87,7 +86,7 @@ impl Script {
             [] => return Ok(()),
             ["at", time, rest @ ..] => Statement::At(seconds(time)?, action(rest)?),
             ["wait", time] => Statement::Wait(seconds(time)?),
-            ["await", name, limit] => Statement::Await(named(name)?, seconds(limit)?),
+            ["await", name, limit] => Statement::Await(event(name)?, seconds(limit)?),
             ["until", rest @ ..] => Statement::Until(condition(rest)?),
             ["show", rest @ ..] => Statement::Show(topic(rest)?, Vec::new()),
             rest => Statement::Now(action(rest)?),
@@ -97,8 +96,15 @@ impl Script {
     }
 }
 
-fn named<T: FromStr<Err: ToString>>(word: &str) -> ParseResult<T> {
-    word.parse().map_err(|error: T::Err| error.to_string())
+fn workload(word: &str) -> ParseResult<Workload> {
+    let found = Workload::ALL.into_iter().find(|workload| workload.name() == word);
+    found.ok_or_else(|| format!("unknown workload {word:?}: use kafka, tokens, documents, timers, indexes or expiry"))
+}
+
+fn event(word: &str) -> ParseResult<Event> {
+    let all = [&Event::TAKEOVER[..], &Event::MEMBERS, &Event::CONSENSUS].concat();
+    let found = all.into_iter().find(|event| event.name() == word);
+    found.ok_or_else(|| format!("{word:?} is not an event"))
 }
 
 fn number<T: FromStr>(word: &str) -> ParseResult<T> {
@@ -173,7 +179,7 @@ fn action(words: &[&str]) -> ParseResult<Action> {
         ["binary", node, level] => Action::Binary(node_selector(node)?, number(level)?),
         ["rebuild", node] => Action::Rebuild(node_selector(node)?),
         ["wipe", node] => Action::Wipe(node_selector(node)?),
-        ["on", event, ref rest @ ..] => Action::On(named(event)?, Box::new(action(rest)?)),
+        ["on", name, ref rest @ ..] => Action::On(event(name)?, Box::new(action(rest)?)),
         ["restart", node, ms] => Action::Restart(node_selector(node)?, number(ms)?),
         ["compile-time", node, ms] => Action::CompileTime(node_selector(node)?, number(ms)?),
         ["join"] => Action::Join,

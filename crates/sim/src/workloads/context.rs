@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::MigrationRequest;
-use client::{Admin, Error, HttpRequest, HttpResponse, Options};
+use client::wire::{CollectionChanged, MigrationRequest};
+use client::{Admin, Client, Error, HttpRequest, HttpResponse, Options};
 use environment::Environment;
-use machine::{Feature, Level};
+use machine::Feature;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -135,15 +135,34 @@ impl Context {
         }
     }
 
-    pub async fn wait_for_level(&self, level: Level) {
-        while self.retry(|| self.admin.level()).await.level < level.0 {
+    /// Returns whether the cluster's level includes a feature.
+    pub async fn has(&self, feature: Feature) -> bool {
+        self.retry(|| self.admin.level()).await.level >= feature.level().0
+    }
+
+    pub async fn wait_for(&self, feature: Feature) {
+        while !self.has(feature).await {
             self.environment.sleep(LEVEL_POLL).await;
         }
     }
 
+    /// Repeats a change of a collection until it is complete.
+    pub async fn change_collection(&self, request: &HttpRequest) {
+        let send = || async { self.send(request).await?.json::<CollectionChanged>() };
+        while !self.retry(send).await.done {
+            self.pause().await;
+        }
+    }
+
+    /// Creates a client with a session.
+    pub fn connect(&self) -> Result<Client, Finding> {
+        let client = Client::connect(self.environment.clone(), self.admin.http().options().clone());
+        client.map_err(|error| ("set-up", error.to_string()))
+    }
+
     /// Waits until the cluster has a feature. Returns `false` if the workload must stop first.
     pub async fn reaches(&self, feature: Feature) -> bool {
-        while self.retry(|| self.admin.level()).await.level < feature.level().0 {
+        while !self.has(feature).await {
             if self.should_stop() {
                 return false;
             }

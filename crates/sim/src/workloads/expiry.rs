@@ -1,7 +1,7 @@
 //! A client creates backlogs of timers and row expiries that become due together. The timers check which rows they can read.
 
+use client::Admin;
 use client::wire::{Consistency, Manifest};
-use client::{Admin, Client};
 use host::NativeApplication;
 use machine::Version;
 use machine::limits::TIMERS_OF_ENTRY_MAX;
@@ -30,8 +30,7 @@ const IN_ORDER: &str = "a backlog runs once and in order";
 
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     context.retry(|| install(&context.admin)).await;
-    let client = Client::connect(context.environment.clone(), context.admin.http().options().clone());
-    let client = client.map_err(|error| ("set-up", error.to_string()))?;
+    let client = context.connect()?;
     while !context.should_stop() {
         let delay_ms = context.below(DELAY_MS_MAX);
         let reply = client.submit(APPLICATION, "fill", 1, delay_ms.to_string()).await;
@@ -87,8 +86,7 @@ struct Report {
 }
 
 /// Returns the application that every simulated node links for this workload.
-#[must_use]
-pub fn expiry_application() -> NativeApplication {
+pub(super) fn application() -> NativeApplication {
     NativeApplication::new(APPLICATION, Version(1), Leases)
 }
 

@@ -23,8 +23,7 @@ const ARCHIVED: &str = "old versions are archived";
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     keep_module_compiled().map_err(|error| ("set-up", format!("{error:#}")))?;
     // If the collection is created at an earlier cluster level, its unique index may come to contain duplicates.
-    let level = context.retry(|| context.admin.level()).await.level;
-    let is_checked = level >= Feature::UniqueValues.level().0;
+    let is_checked = context.has(Feature::UniqueValues).await;
     while !set_rules(context).await {
         context.pause().await;
     }
@@ -43,14 +42,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 /// Returns whether the rules are known to be active.
 async fn set_rules(context: &Context) -> bool {
     let indexes = json!([{"name": "url", "fields": ["url"], "unique": true}]);
-    let request = put_json(
-        COLLECTION,
-        &json!({"indexes": indexes, "versions": 1 + context.below(100)}),
-    );
-    let response = context
-        .send(&request)
-        .await
-        .inspect_err(|error| context.record_error(error));
+    let rules = json!({"indexes": indexes, "versions": 1 + context.below(100)});
+    let response = context.send(&put_json(COLLECTION, &rules)).await;
+    let response = response.inspect_err(|error| context.record_error(error));
     response.is_ok_and(|response| response.status == 200)
 }
 

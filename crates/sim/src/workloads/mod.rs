@@ -12,17 +12,15 @@ mod timers;
 mod tokens;
 
 use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use environment::Environment;
+use host::NativeApplication;
 use machine::Feature;
 use parking_lot::Mutex;
 
 pub use self::context::Target;
 use self::context::{Context, Status};
-pub use self::expiry::expiry_application;
-pub use self::timers::{application, removable_application};
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -47,7 +45,8 @@ pub enum Workload {
 }
 
 impl Workload {
-    const ALL: [Workload; 6] = [
+    /// Every workload.
+    pub const ALL: [Workload; 6] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -64,7 +63,9 @@ impl Workload {
         !matches!(self, Workload::Kafka | Workload::Indexes | Workload::Expiry)
     }
 
-    fn name(self) -> &'static str {
+    /// Returns the keyword used in scripts.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Workload::Kafka => "kafka",
             Workload::Tokens => "tokens",
@@ -88,7 +89,7 @@ impl Workload {
     }
 
     async fn run(self, context: &Context) -> Result<(), Finding> {
-        context.wait_for_level(self.feature().level()).await;
+        context.wait_for(self.feature()).await;
         match self {
             Workload::Kafka => kafka::run(context).await,
             Workload::Tokens => tokens::run(context).await,
@@ -106,18 +107,11 @@ impl fmt::Display for Workload {
     }
 }
 
-/// A word that is not the name of a [`Workload`].
-#[derive(Debug, thiserror::Error)]
-#[error("unknown workload {0:?}: use kafka, tokens, documents, timers, indexes or expiry")]
-pub struct UnknownWorkload(String);
-
-impl FromStr for Workload {
-    type Err = UnknownWorkload;
-
-    fn from_str(name: &str) -> Result<Workload, UnknownWorkload> {
-        let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
-        found.ok_or_else(|| UnknownWorkload(name.to_owned()))
-    }
+/// Returns the native applications that every simulated node links.
+#[must_use]
+pub fn native_applications() -> Vec<NativeApplication> {
+    let [alarms, reminders] = timers::applications();
+    vec![NativeApplication::poison(), alarms, expiry::application(), reminders]
 }
 
 /// Selects the workloads of a seed.

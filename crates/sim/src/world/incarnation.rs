@@ -72,46 +72,40 @@ impl System for NoSystem {
     }
 }
 
-/// The resources with which a process starts.
-pub struct ProcessResources<'a> {
-    /// The host on which the process runs.
-    pub host: Host,
-    /// The process's random number generator.
-    pub rng: Rng,
-    /// The host's clock.
-    pub clock: NodeClock,
-    /// The host's disk.
-    pub disk: &'a SimDisk,
-    pub network: &'a SimNetwork,
-}
-
 impl Incarnation {
-    /// Starts a new incarnation.
+    /// Starts a new incarnation on `host`, with the host's disk and clock.
     #[must_use]
-    pub fn start(world: &World, resources: ProcessResources<'_>) -> Incarnation {
+    pub fn start(
+        world: &World,
+        network: &SimNetwork,
+        host: Host,
+        disk: &SimDisk,
+        clock: NodeClock,
+        rng: Rng,
+    ) -> Incarnation {
         let id = world.new_incarnation();
         let ended = Arc::new(AtomicBool::new(false));
         let tasks = Arc::new(ProcessTasks {
             world: world.clone(),
             incarnation: id,
-            disk: resources.disk.clone(),
+            disk: disk.clone(),
             workers: Mutex::default(),
         });
         let environment = Environment {
-            clock: Arc::new(resources.clock),
+            clock: Arc::new(clock),
             pace: Arc::default(),
             tasks: tasks.clone(),
-            chance: Arc::new(ProcessRng(Mutex::new(resources.rng))),
-            network: Arc::new(HostNetwork::new(
-                resources.network.clone(),
-                resources.host,
-                id,
-                ended.clone(),
-            )),
-            disk: Arc::new(resources.disk.for_process(ended.clone())),
+            chance: Arc::new(ProcessRng(Mutex::new(rng))),
+            network: Arc::new(HostNetwork {
+                network: network.clone(),
+                host,
+                incarnation: id,
+                ended: ended.clone(),
+            }),
+            disk: Arc::new(disk.for_process(ended.clone())),
             system: Arc::new(NoSystem),
         };
-        world.set_environment(id, environment.clone());
+        world.with_incarnation(id, |state| state.environment = Some(Arc::new(environment.clone())));
         Incarnation {
             id,
             environment,
@@ -174,10 +168,6 @@ impl World {
         id
     }
 
-    fn set_environment(&self, id: IncarnationId, environment: Environment) {
-        self.with_incarnation(id, |state| state.environment = Some(Arc::new(environment)));
-    }
-
     fn with_incarnation<R>(&self, id: IncarnationId, change: impl FnOnce(&mut IncarnationState) -> R) -> Option<R> {
         self.0.core.lock().incarnations.get_mut(&id).map(change)
     }
@@ -191,13 +181,7 @@ impl World {
     fn end_incarnation(&self, id: IncarnationId) {
         let mut core = self.0.core.lock();
         let state = core.incarnations.remove(&id);
-        let ended: Vec<TaskId> = core
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.incarnation == id)
-            .map(|(task, _)| *task)
-            .collect();
-        let tasks: Vec<_> = ended.iter().filter_map(|task| core.tasks.remove(task)).collect();
+        let tasks: Vec<_> = core.tasks.extract_if(.., |_, task| task.incarnation == id).collect();
         drop(core);
         // Dropping a task can wake other tasks and close connections, so `core` must be unlocked first.
         drop(tasks);

@@ -29,7 +29,7 @@ pub use backend::JournalBackend;
 pub use clock::NodeClock;
 pub use compiler::with_compile_time;
 pub use disk::{DiskFault, Durable, FileKind, SimDisk};
-pub use incarnation::{Incarnation, IncarnationId, ProcessResources};
+pub use incarnation::{Incarnation, IncarnationId};
 pub use network::{Disconnect, Host, Link, Message, SimNetwork};
 pub use rng::Rng;
 pub use trace::Trace;
@@ -68,6 +68,7 @@ enum Event {
     Call(Box<dyn FnOnce(&World) + Send>),
 }
 
+#[derive(Default)]
 struct Core {
     now: Nanos,
     /// The time by which the running task is ahead of `now`.
@@ -122,19 +123,9 @@ impl World {
     /// Creates an empty world with the given seed.
     #[must_use]
     pub fn new(seed: u64, trace: Trace) -> World {
+        let rng = Rng::new(seed, "order");
         World(Arc::new(Inner {
-            core: Mutex::new(Core {
-                now: 0,
-                ahead: 0,
-                behind: 0,
-                last_id: 0,
-                rng: Rng::new(seed, "order"),
-                queue: BTreeMap::new(),
-                tasks: BTreeMap::new(),
-                incarnations: BTreeMap::new(),
-                panics: Vec::new(),
-                steps: 0,
-            }),
+            core: Mutex::new(Core { rng, ..Core::default() }),
             trace: Mutex::new(trace),
         }))
     }
@@ -258,10 +249,8 @@ impl World {
         core.ahead = 0;
         core.steps += 1;
         drop(core);
-        self.0
-            .trace
-            .lock()
-            .add_numbers(now, ["run", name], &[incarnation.0, id.0]);
+        let numbers = [incarnation.0, id.0];
+        self.0.trace.lock().add_numbers(now, ["run", name], &numbers);
         let mut context = Context::from_waker(&waker);
         let polled = enter(&environment, || {
             catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(&mut context)))
@@ -303,23 +292,15 @@ impl World {
 
     fn schedule(&self, id: TaskId) {
         let mut core = self.0.core.lock();
-        let Core {
-            tasks,
-            incarnations,
-            rng,
-            now,
-            ahead,
-            ..
-        } = &mut *core;
-        let Some(task) = tasks.get_mut(&id) else { return };
-        if task.due {
+        let core = &mut *core;
+        let Some(task) = core.tasks.get_mut(&id).filter(|task| !task.due) else {
             return;
-        }
-        let Some(incarnation) = incarnations.get(&task.incarnation) else {
+        };
+        let Some(incarnation) = core.incarnations.get(&task.incarnation) else {
             return;
         };
         task.due = true;
-        let at = (*now + *ahead + rng.below(incarnation.lag_max + 1)).max(task.free_at);
+        let at = (core.now + core.ahead + core.rng.below(incarnation.lag_max + 1)).max(task.free_at);
         core.insert(at, Event::Run(id));
     }
 

@@ -3,7 +3,7 @@
 ///
 /// Each component derives its own generator by name, so that an additional draw in one component does not affect the
 /// others.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Rng(u64);
 
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;

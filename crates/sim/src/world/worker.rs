@@ -88,23 +88,15 @@ mod tests {
 
     use environment::Disk;
 
-    use super::super::{
-        Host, Incarnation, MILLISECOND, NodeClock, ProcessResources, Rng, SECOND, SimNetwork, Step, Trace,
-    };
+    use super::super::{Host, Incarnation, MILLISECOND, NodeClock, Rng, SECOND, SimNetwork, Step, Trace};
     use super::*;
 
     /// Starts a write and a sync of a stalled log segment, and runs until `end`.
     fn write_stalled(end: u64) -> (Incarnation, SimDisk) {
         let (world, rng) = (World::new(1, Trace::new(false)), Rng::new(1, "test"));
         let disk = SimDisk::new(&world, rng.clone());
-        let birth = ProcessResources {
-            host: Host(1),
-            rng: rng.clone(),
-            clock: NodeClock::new(world.clone(), 0),
-            disk: &disk,
-            network: &SimNetwork::new(&world, rng),
-        };
-        let incarnation = Incarnation::start(&world, birth);
+        let (network, clock) = (SimNetwork::new(&world, rng.clone()), NodeClock::new(world.clone(), 0));
+        let incarnation = Incarnation::start(&world, &network, Host(1), &disk, clock, rng);
         let files = &incarnation.environment.disk;
         files.create_dir_all(Path::new("/log")).expect("a directory");
         let file = files.create_new(Path::new("/log/1.log")).expect("a file");

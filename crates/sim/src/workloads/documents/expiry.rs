@@ -2,7 +2,6 @@
 //! have been written at level 2, before the documents module was upgraded.
 
 use client::HttpRequest;
-use client::wire::CollectionChanged;
 use machine::Feature;
 use serde_json::{Value, json};
 
@@ -49,8 +48,5 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 /// Repeats the request until the change is complete.
 async fn set_rule(context: &Context, expire_after_ms: u64) {
     let request = put_json(COLLECTION, &json!({"expire_after_ms": expire_after_ms}));
-    let send = || async { context.send(&request).await?.json::<CollectionChanged>() };
-    while !context.retry(send).await.done {
-        context.pause().await;
-    }
+    context.change_collection(&request).await;
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::wire::{Code, CollectionChanged, RowsParameters};
+use client::wire::{Code, RowsParameters};
 use client::{Error, HttpRequest};
 use futures::future::join;
 use machine::{Feature, TIMERS};
@@ -66,11 +66,8 @@ impl Round<'_> {
 
     /// Creates the collection with two documents and an earlier version. Returns their ETags.
     async fn fill(&self) -> BTreeSet<String> {
-        let (context, create) = (self.context, self.set_rule(YEAR_MS));
-        let send = || async { context.send(&create).await?.json::<CollectionChanged>() };
-        while !context.retry(send).await.done {
-            context.pause().await;
-        }
+        let context = self.context;
+        context.change_collection(&self.set_rule(YEAR_MS)).await;
         // The bulk request is atomic and begins with `create`, so repeating it has no effect.
         let writes = [("create", "a"), ("create", "b"), ("replace", "b")];
         let writes = writes.map(|(how, id)| json!({"how": how, "id": id, "document": {"how": how}}));

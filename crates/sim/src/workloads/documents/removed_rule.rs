@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     while collection < COLLECTIONS && rounds < ROUNDS && !context.should_stop() {
         let path = format!("/v1/collections/sessions-{collection}");
         let round = Round { context, path };
-        let has_level = round.has_level().await;
+        let has_level = context.has(Feature::DocumentsUpgrade).await;
         if round.run(has_level).await? {
             rounds += usize::from(has_level);
         } else {
@@ -79,12 +79,8 @@ impl Round<'_> {
         // The expiry times are read after the page, and a document that was deleted in between has none.
         if has_level && !page.iter().all(is_shortened) {
             let again = self.list().await;
-            let remains = |one: &Document| {
-                !is_shortened(one)
-                    && again
-                        .iter()
-                        .any(|other| (&other.id, other.changed_ms) == (&one.id, one.changed_ms))
-            };
+            let is_same = |one: &Document, other: &Document| (&other.id, other.changed_ms) == (&one.id, one.changed_ms);
+            let remains = |one: &Document| !is_shortened(one) && again.iter().any(|other| is_same(one, other));
             ensure(!page.iter().any(remains), SHORTENS, || format!("{page:?}"))?;
         }
         for number in 0..DOCUMENTS {
@@ -117,7 +113,7 @@ impl Round<'_> {
             context.environment.sleep(POLL).await;
         }
         for _ in 0..u128::from(LIFETIME_MS).div_ceil(POLL.as_millis()) {
-            if self.has_level().await {
+            if context.has(Feature::DocumentsUpgrade).await {
                 return self.check_survivors(end_ms).await;
             }
             context.environment.sleep(POLL).await;
@@ -141,10 +137,6 @@ impl Round<'_> {
                 return ensure(!found.contains(EXPLICIT), EXPLICIT_WINS, observed);
             }
         }
-    }
-
-    async fn has_level(&self) -> bool {
-        self.context.retry(|| self.context.admin.level()).await.level >= Feature::DocumentsUpgrade.level().0
     }
 
     /// Sends one request to set the rules, without retrying. Returns whether the change is complete.

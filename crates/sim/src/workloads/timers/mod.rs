@@ -16,7 +16,6 @@ use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub use self::removal::removable_application;
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;
 
@@ -47,8 +46,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
         context.retry(|| install(admin, APPLICATION, is_internal)).await;
     }
     context.migrate(APPLICATION).await;
-    let client = Client::connect(context.environment.clone(), context.admin.http().options().clone());
-    let client = client.map_err(|error| ("set-up", error.to_string()))?;
+    let client = context.connect()?;
     let alarms = exercise(context, &client, is_internal);
     try_join(alarms, removal::run(context, &client)).await.map(drop)
 }
@@ -209,10 +207,9 @@ impl Alarm {
     }
 }
 
-/// Returns the application that every simulated node links for this workload. It is native because compiling WASM is slow.
-#[must_use]
-pub fn application() -> NativeApplication {
-    NativeApplication::new(APPLICATION, Version(1), Alarms)
+/// Returns this workload's applications. They are native because compiling WASM is slow.
+pub(super) fn applications() -> [NativeApplication; 2] {
+    [APPLICATION, removal::APPLICATION].map(|name| NativeApplication::new(name, Version(1), Alarms))
 }
 
 struct Alarms;
@@ -222,17 +219,13 @@ impl sdk::Application for Alarms {
         let now = context.time_ms();
         match command.name {
             "set" => {
-                let Set {
-                    id,
-                    key,
-                    delay_ms,
-                    failing_ms,
-                } = command.json()?;
+                let set: Set = command.json()?;
+                let (id, key, due_ms) = (set.id, set.key, now + set.delay_ms);
                 let alarm = Alarm {
                     id,
                     key,
-                    due_ms: now + delay_ms,
-                    fails_until_ms: now + delay_ms + failing_ms,
+                    due_ms,
+                    fails_until_ms: due_ms + set.failing_ms,
                     ..Alarm::default()
                 };
                 mark_cancelled(context, key)?;
@@ -267,9 +260,8 @@ impl sdk::Application for Alarms {
         let rows = context.table::<Alarm>("alarms").scan().start(from).rows()?;
         let mut alarms: Vec<Alarm> = rows.into_iter().map(|row| row.document).collect();
         for alarm in &mut alarms {
-            alarm.has_timer = context
-                .host()
-                .get(TIMERS, row_key(alarm.key).as_bytes(), &mut Vec::new());
+            let key = row_key(alarm.key);
+            alarm.has_timer = context.host().get(TIMERS, key.as_bytes(), &mut Vec::new());
         }
         Reply::json(&alarms)
     }

@@ -6,26 +6,19 @@
 use std::time::Duration;
 
 use client::Client;
-use host::NativeApplication;
-use machine::{Feature, Version};
+use machine::Feature;
 use serde_json::json;
 
-use super::{Alarms, Set, install, list, submit};
+use super::{Set, install, list, submit};
 use crate::oracles::watch::Finding;
 use crate::workloads::context::{Context, ensure};
 
 /// A second instance of the alarms application, so that the first one stays available.
-const APPLICATION: &str = "reminders";
+pub(super) const APPLICATION: &str = "reminders";
 const ROUNDS: usize = 3;
 const DELAY_MS: u64 = 1000;
 
 const RESUMED: &str = "overdue timers run when their application returns";
-
-/// Returns the application that every simulated node links for this check.
-#[must_use]
-pub fn removable_application() -> NativeApplication {
-    NativeApplication::new(APPLICATION, Version(1), Alarms)
-}
 
 pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Finding> {
     // An application cannot be removed while it is migrated.

@@ -24,6 +24,9 @@ const CALL_TIME: Nanos = 2 * MICROSECOND;
 /// Longest duration of a sync on a healthy disk.
 const SYNC_TIME: Nanos = 300 * MICROSECOND;
 
+/// The size of a disk.
+const CAPACITY_BYTES: u64 = 64 << 30;
+
 /// A fault of a whole disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskFault {
@@ -100,6 +103,7 @@ struct Image {
     files: BTreeMap<u64, Content>,
 }
 
+#[derive(Default)]
 struct State {
     rng: Rng,
     image: Image,
@@ -110,7 +114,6 @@ struct State {
     awaited: Option<SyncOutcome>,
     /// The file locks of the running process.
     locks: BTreeMap<PathBuf, u64>,
-    bytes_max: u64,
     /// A countdown of writes and syncs. The power fails at the operation that reduces it to zero.
     dies_in: Option<u64>,
     died: bool,
@@ -134,31 +137,21 @@ impl SimDisk {
     /// Creates an empty disk.
     #[must_use]
     pub fn new(world: &World, rng: Rng) -> SimDisk {
+        let state = State {
+            rng,
+            ..State::default()
+        };
         SimDisk {
             world: world.clone(),
-            state: Arc::new(Mutex::new(State {
-                rng,
-                image: Image::default(),
-                last_id: 0,
-                faults: BTreeSet::new(),
-                stalls: BTreeMap::new(),
-                awaited: None,
-                locks: BTreeMap::new(),
-                bytes_max: 64 << 30,
-                dies_in: None,
-                died: false,
-                copy: Image::default(),
-                epoch: 0,
-                syncs: 0,
-                names_version: 0,
-            })),
+            state: Arc::new(Mutex::new(state)),
         }
     }
 
     /// Returns a process's handle, which fails every call once `ended` is set.
     #[must_use]
     pub fn for_process(&self, ended: Arc<AtomicBool>) -> ProcessDisk {
-        ProcessDisk::new(self.clone(), ended)
+        let disk = self.clone();
+        ProcessDisk { disk, ended }
     }
 
     /// Adds a fault, which lasts until [`SimDisk::heal`].
@@ -283,7 +276,7 @@ impl State {
             DiskFault::Full(free) => Some(*free),
             DiskFault::Slow(_) | DiskFault::SyncFails => None,
         });
-        full.unwrap_or_else(|| self.bytes_max.saturating_sub(self.used()))
+        full.unwrap_or_else(|| CAPACITY_BYTES.saturating_sub(self.used()))
     }
 
     /// Reserves the space by which a file grows, or fails with `StorageFull`.

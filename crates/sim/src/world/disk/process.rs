@@ -14,8 +14,8 @@ use super::{CALL_TIME, FileKind, SYNC_TIME, SimDisk, State, SyncOutcome};
 /// A process's handle to a disk.
 #[derive(Clone)]
 pub struct ProcessDisk {
-    disk: SimDisk,
-    ended: Arc<AtomicBool>,
+    pub(super) disk: SimDisk,
+    pub(super) ended: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,10 +26,6 @@ enum Call {
 }
 
 impl ProcessDisk {
-    pub(super) fn new(disk: SimDisk, ended: Arc<AtomicBool>) -> ProcessDisk {
-        ProcessDisk { disk, ended }
-    }
-
     /// Runs a disk operation, and advances the running task's clock by the operation's duration.
     fn call<R>(&self, call: Call, work: impl FnOnce(&mut State) -> io::Result<R>) -> io::Result<R> {
         let gone = || io::Error::other("the process has ended");

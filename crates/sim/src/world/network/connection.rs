@@ -26,6 +26,9 @@ const COMMAND_BY_HTTP: &[u8] = b"POST /v1/apps/";
 /// The kind of peer frame in which a node forwards a command that it received over HTTP.
 const FORWARDED_COMMAND: u8 = 37;
 
+/// The sender, the receiver and the data of a delivered packet.
+type Delivery = (Host, Host, Bytes);
+
 pub enum Packet {
     Data(Bytes),
     End,
@@ -247,10 +250,10 @@ impl SimNetwork {
         let now = self.world.now();
         let mut wakers = Vec::new();
         let mut state = self.state.lock();
-        let again = state.arrive(id, direction, now, &mut wakers);
+        let delivery = state.arrive(id, direction, now, &mut wakers);
         state.forget_if_over(id);
         drop(state);
-        if let Arrival::Delivered(from, to, data) = again {
+        if let Some((from, to, data)) = delivery {
             let numbers = [id.0, from.0.into(), to.0.into(), data.len() as u64, xxh3_64(&data)];
             self.world.trace_numbers(["net", "arrives"], &numbers);
         }
@@ -265,46 +268,33 @@ impl SimNetwork {
     pub fn schedule_keepalive(&self, host: Host) {
         let network = self.clone();
         self.world.call_at(self.world.now() + KEEPALIVE_IDLE, move |_| {
-            let mut wakers = Vec::new();
-            let mut state = network.state.lock();
-            for connection in state.connections.values_mut() {
-                let gone = |side: &Side| side.host == host && side.incarnation.is_none();
-                if gone(&connection.client) || gone(&connection.server) {
-                    connection.reset(&mut wakers);
-                }
-            }
-            drop(state);
-            wakers.into_iter().for_each(Waker::wake);
+            let gone = |side: &Side| side.host == host && side.incarnation.is_none();
+            network.reset_where(|connection| gone(&connection.client) || gone(&connection.server));
         });
     }
 }
 
-enum Arrival {
-    Delivered(Host, Host, Bytes),
-    NotDelivered,
-}
-
 impl State {
-    fn arrive(&mut self, id: ConnectionId, direction: Direction, now: Nanos, wakers: &mut Vec<Waker>) -> Arrival {
+    fn arrive(
+        &mut self,
+        id: ConnectionId,
+        direction: Direction,
+        now: Nanos,
+        wakers: &mut Vec<Waker>,
+    ) -> Option<Delivery> {
         let withheld = direction == Direction::Out && self.connections.get(&id).is_some_and(|it| self.withholds(it));
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return Arrival::NotDelivered;
-        };
+        let connection = self.connections.get_mut(&id)?;
         connection.channels[direction.index()].scheduled = false;
         let (from, to) = connection.ends(direction);
-        let (hangs, gone) = (
-            connection.hangs,
-            connection.sender(direction.reverse()).incarnation.is_none(),
-        );
+        let hangs = connection.hangs;
+        let gone = connection.sender(direction.reverse()).incarnation.is_none();
         let passes = !hangs && self.is_reachable(from, to) && !withheld;
         let resend = if passes {
             self.retransmit_delay(from, to)
         } else {
             Some(RETRY_INTERVAL + self.rng.below(RETRY_INTERVAL))
         };
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return Arrival::NotDelivered;
-        };
+        let connection = self.connections.get_mut(&id)?;
         let way = &mut connection.channels[direction.index()];
         if let Some(wait) = resend {
             let since = *way.stuck_since.get_or_insert(now);
@@ -313,12 +303,10 @@ impl State {
             } else if let Some(first) = way.in_flight.front_mut() {
                 first.0 = now + wait;
             }
-            return Arrival::NotDelivered;
+            return None;
         }
         way.stuck_since = None;
-        let Some((_, packet)) = way.in_flight.pop_front() else {
-            return Arrival::NotDelivered;
-        };
+        let (_, packet) = way.in_flight.pop_front()?;
         let mut delivered = Bytes::new();
         match packet {
             // The receiving process is gone, so its host resets the connection.
@@ -334,6 +322,6 @@ impl State {
             }
             Packet::Reset => connection.reset(wakers),
         }
-        Arrival::Delivered(from, to, delivered)
+        Some((from, to, delivered))
     }
 }

@@ -20,24 +20,13 @@ const CONNECT_TIMEOUT: Nanos = 60 * SECOND;
 /// One process's handle to the network.
 #[derive(Clone)]
 pub struct HostNetwork {
-    network: SimNetwork,
-    host: Host,
-    incarnation: IncarnationId,
-    ended: Arc<AtomicBool>,
+    pub network: SimNetwork,
+    pub host: Host,
+    pub incarnation: IncarnationId,
+    pub ended: Arc<AtomicBool>,
 }
 
 impl HostNetwork {
-    /// Creates the handle for an incarnation on a host.
-    #[must_use]
-    pub fn new(network: SimNetwork, host: Host, incarnation: IncarnationId, ended: Arc<AtomicBool>) -> HostNetwork {
-        HostNetwork {
-            network,
-            host,
-            incarnation,
-            ended,
-        }
-    }
-
     fn stream(&self, id: ConnectionId, writes: Direction) -> Box<dyn Stream> {
         Box::new(SimStream {
             network: self.network.clone(),
@@ -197,17 +186,11 @@ async fn wait(nanos: Nanos) {
 
 impl Network for HostNetwork {
     fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move {
-            let listener = self.listen(address)?;
-            Ok(Box::new(listener) as Box<dyn Listener>)
-        })
+        Box::pin(async move { Ok(Box::new(self.listen(address)?) as Box<dyn Listener>) })
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            let address: SocketAddr = address.parse().map_err(io::Error::other)?;
-            self.connect_to(address).await
-        })
+        Box::pin(async move { self.connect_to(address.parse().map_err(io::Error::other)?).await })
     }
 }
 
@@ -220,12 +203,9 @@ struct SimListener {
 impl SimListener {
     fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(Box<dyn Stream>, SocketAddr)>> {
         let mut state = self.here.network.state.lock();
-        let Some(listening) = state.listening.get_mut(&self.address) else {
-            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
-        };
-        if listening.number != self.number {
-            return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
-        }
+        let listening = state.listening.get_mut(&self.address);
+        let listening = listening.filter(|listening| listening.number == self.number);
+        let listening = listening.ok_or(io::Error::from(io::ErrorKind::NotConnected))?;
         if listening.backlog.is_empty() {
             listening.waker = Some(context.waker().clone());
             return Poll::Pending;

@@ -17,8 +17,6 @@ pub struct Link {
     pub jitter: Nanos,
     /// The number of packets per thousand that are dropped and retransmitted later.
     pub loss_per_mille: u64,
-    /// The transmission time per byte.
-    pub byte_time: Nanos,
 }
 
 impl Default for Link {
@@ -30,11 +28,12 @@ impl Default for Link {
             ack_delay: 0,
             jitter: 200 * MICROSECOND,
             loss_per_mille: 0,
-            byte_time: 1,
         }
     }
 }
 
+/// The transmission time per byte.
+const BYTE_TIME: Nanos = 1;
 /// The initial retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_TIMEOUT: Nanos = 200 * MILLISECOND;
 
@@ -49,7 +48,7 @@ impl State {
             return 5 * MICROSECOND;
         }
         let link = self.link(from, to);
-        link.latency + self.rng.below(link.jitter + 1) + link.byte_time * bytes as Nanos
+        link.latency + self.rng.below(link.jitter + 1) + BYTE_TIME * bytes as Nanos
     }
 
     /// Decides at random whether the link drops a packet. If it does, returns the retransmission delay.
@@ -65,13 +64,9 @@ impl State {
         Some(wait)
     }
 
-    pub(super) fn is_powered_off(&self, host: Host) -> bool {
-        self.powered_off.contains(&host)
-    }
-
     /// Returns whether a packet can currently travel from one host to another.
     pub(super) fn is_reachable(&self, from: Host, to: Host) -> bool {
-        !self.link(from, to).cut && !self.is_powered_off(from) && !self.is_powered_off(to)
+        !self.link(from, to).cut && !self.powered_off.contains(&from) && !self.powered_off.contains(&to)
     }
 
     /// Returns whether the connection is an append stream on a link that blocks log entries.

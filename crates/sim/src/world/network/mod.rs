@@ -53,10 +53,7 @@ pub enum Direction {
 
 impl Direction {
     fn index(self) -> usize {
-        match self {
-            Direction::Out => 0,
-            Direction::Back => 1,
-        }
+        self as usize
     }
 
     fn reverse(self) -> Direction {
@@ -87,6 +84,7 @@ pub enum Disconnect {
     Silence,
 }
 
+#[derive(Default)]
 struct State {
     rng: Rng,
     listening: BTreeMap<SocketAddr, Listening>,
@@ -112,18 +110,13 @@ impl SimNetwork {
     /// Creates a network without faults.
     #[must_use]
     pub fn new(world: &World, rng: Rng) -> SimNetwork {
+        let state = State {
+            rng,
+            ..State::default()
+        };
         SimNetwork {
             world: world.clone(),
-            state: Arc::new(Mutex::new(State {
-                rng,
-                listening: BTreeMap::new(),
-                connections: BTreeMap::new(),
-                links: BTreeMap::new(),
-                powered_off: Vec::new(),
-                blocked_ports: BTreeSet::new(),
-                last_id: 0,
-                messages: Vec::new(),
-            })),
+            state: Arc::new(Mutex::new(state)),
         }
     }
 
@@ -148,43 +141,33 @@ impl SimNetwork {
         }
     }
 
-    /// Resets the connections whose other side is gone, instead of letting them time out.
-    pub fn reset_half_open(&self) {
-        let (mut state, mut wakers) = (self.state.lock(), Vec::new());
-        for connection in state.connections.values_mut().filter(|it| it.is_abandoned) {
+    /// Resets the connections for which `select` returns `true`.
+    fn reset_where(&self, select: impl Fn(&Connection) -> bool) {
+        let mut wakers = Vec::new();
+        for connection in self.state.lock().connections.values_mut().filter(|it| select(it)) {
             connection.reset(&mut wakers);
         }
-        drop(state);
         wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Resets the connections whose other side is gone, instead of letting them time out.
+    pub fn reset_half_open(&self) {
+        self.reset_where(|connection| connection.is_abandoned);
     }
 
     /// Makes a port refuse new connections, and resets its existing ones.
     pub fn block_port(&self, host: Host, port: u16) {
         let address = host.address(port);
-        let (mut state, mut wakers) = (self.state.lock(), Vec::new());
-        state.blocked_ports.insert(address);
-        for connection in state.connections.values_mut() {
-            if connection.address == address {
-                connection.reset(&mut wakers);
-            }
-        }
-        drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        self.state.lock().blocked_ports.insert(address);
+        self.reset_where(|connection| connection.address == address);
     }
 
     /// Stalls the existing connections between two hosts, and returns their number. New connections work.
     pub fn hang(&self, one: Host, other: Host) -> usize {
         let mut state = self.state.lock();
-        let between = |connection: &&mut Connection| {
-            let hosts = connection.hosts();
-            hosts == (one, other) || hosts == (other, one)
-        };
-        state
-            .connections
-            .values_mut()
-            .filter(between)
-            .map(|connection| connection.hangs = true)
-            .count()
+        let between = |connection: &&mut Connection| [(one, other), (other, one)].contains(&connection.hosts());
+        let connections = state.connections.values_mut().filter(between);
+        connections.map(|connection| connection.hangs = true).count()
     }
 
     /// Marks a host as powered off or on.

@@ -29,18 +29,19 @@ impl SimStream {
     }
 }
 
+fn reset() -> io::Error {
+    io::ErrorKind::ConnectionReset.into()
+}
+
 impl AsyncRead for SimStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check_alive()?;
         let mut state = self.network.state.lock();
         let short = state.rng.per_mille(20);
-        let limit = if short { 1 + state.rng.below(16) } else { u64::MAX };
-        let Some(connection) = state.connections.get_mut(&self.id) else {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-        };
+        let limit = if short { 1 + state.rng.index(16) } else { usize::MAX };
+        let connection = state.connections.get_mut(&self.id).ok_or_else(reset)?;
         let way = &mut connection.channels[self.writes.reverse().index()];
         if let Some(first) = way.arrived.front_mut() {
-            let limit = usize::try_from(limit).unwrap_or(usize::MAX);
             let count = first.len().min(buffer.remaining()).min(limit);
             buffer.put_slice(&first[..count]);
             first.advance(count);
@@ -56,7 +57,7 @@ impl AsyncRead for SimStream {
             return Poll::Ready(Ok(()));
         }
         if way.reset {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            return Poll::Ready(Err(reset()));
         }
         if way.ended {
             return Poll::Ready(Ok(()));
@@ -74,13 +75,11 @@ impl AsyncWrite for SimStream {
         }
         let mut state = self.network.state.lock();
         let short = state.rng.per_mille(20);
-        let limit = if short { 1 + state.rng.below(64) } else { u64::MAX };
-        let Some(connection) = state.connections.get_mut(&self.id) else {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-        };
+        let limit = if short { 1 + state.rng.index(64) } else { usize::MAX };
+        let connection = state.connections.get_mut(&self.id).ok_or_else(reset)?;
         let way = &mut connection.channels[self.writes.index()];
         if way.reset {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            return Poll::Ready(Err(reset()));
         }
         if way.shut {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
@@ -90,10 +89,7 @@ impl AsyncWrite for SimStream {
             way.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = bytes
-            .len()
-            .min(capacity)
-            .min(usize::try_from(limit).unwrap_or(usize::MAX));
+        let count = bytes.len().min(capacity).min(limit);
         if self.writes == Direction::Out {
             connection.record(&bytes[..count]);
         }
