@@ -11,7 +11,7 @@ use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
 use crate::tables::model::indexes::bounds::prefix_range;
 use crate::tables::model::json::quoted;
-use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, failure_key, key_of, parts, row_of};
+use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, failure_key, key_of, load_timer, parts, row_of};
 use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, Stop, TimeMs, limits, record};
 
 /// The table name under which a [`Read::Scan`](crate::Read::Scan) lists an application's failed timers.
@@ -132,7 +132,7 @@ pub(crate) fn list_failed(
             return Ok(ReadValue::Pairs { pairs, more: true });
         }
         let by_key = key_of(application, &key);
-        let timer = state.get(TIMER_TABLE, &by_key)?.and_then(|row| parts(&row.document));
+        let timer = load_timer(state, &by_key)?;
         if let Some(((retry_at, timer), failure)) = timer.zip(failure_of(state, &by_key)?) {
             let document = failure.to_json(retry_at, &timer);
             bytes += key.len() + document.len();

@@ -14,7 +14,7 @@ use crate::tables::model::json::{self, Items, quoted};
 use crate::tables::model::timers::holds::{
     CHUNKS_TABLE, HISTORY, HOLDS, Hold, RuleChange, Scope, number, parse_number,
 };
-use crate::tables::model::timers::{Due, TIMER_TABLE, due_key, key_of, next_due, parts, row_of};
+use crate::tables::model::timers::{Due, TIMER_TABLE, due_key, key_of, load_timer, next_due, parts, row_of};
 use crate::tables::timers::application_of;
 use crate::{DOCUMENTS, Index, StateError, StateRead, Stop, TIMERS, TimeMs, Version, record};
 
@@ -130,10 +130,8 @@ impl Machine {
         let (known, mut active) = (known.unwrap_or_else(|| self.legacy_rules()), BTreeMap::new());
         let names = tables.version.manifest.tables.iter().map(|table| table.name.as_str());
         for name in names.filter(|name| ![HISTORY, CHUNKS_TABLE].contains(name)) {
-            let (now, before) = (
-                Rules::parse(config.get(name).copied().unwrap_or_default()),
-                known.get(name),
-            );
+            let now = Rules::parse(config.get(name).copied().unwrap_or_default());
+            let before = known.get(name);
             let legacy = before.map(|before| before.legacy.clone()).unwrap_or_default();
             let has_changed = if is_first {
                 legacy.iter().any(|rule| Some(*rule) != now.expire_after_ms)
@@ -173,18 +171,11 @@ impl Machine {
     /// Collects [`Rules::legacy`] from the stored versions.
     fn legacy_rules(&self) -> BTreeMap<String, Rules> {
         let mut past = BTreeMap::<_, Rules>::new();
-        for contract in self
-            .catalog
-            .contracts
-            .get(DOCUMENTS)
-            .into_iter()
-            .flat_map(BTreeMap::values)
-        {
+        let contracts = self.catalog.contracts.get(DOCUMENTS);
+        for contract in contracts.into_iter().flat_map(BTreeMap::values) {
             for (name, rules) in members(&contract.config) {
-                past.entry(name)
-                    .or_default()
-                    .legacy
-                    .extend(number(rules, "expire_after_ms"));
+                let legacy = &mut past.entry(name).or_default().legacy;
+                legacy.extend(number(rules, "expire_after_ms"));
             }
         }
         past
@@ -208,15 +199,8 @@ impl Machine {
 
     fn cancel_recomputation(&mut self, scope: Scope<'_>, world: &mut World<'_>) -> Result<(), Stop> {
         let name = scope.name();
-        let by_key = key_of(DOCUMENTS, name.as_bytes());
-        if let Some((due, _)) = world
-            .txn
-            .get(TIMER_TABLE, &by_key)?
-            .and_then(|row| parts(&row.document))
-        {
-            self.take_failure(&by_key, world)?;
-            self.replace(&by_key, None, world)?;
-            self.replace(&due_key(due, DOCUMENTS, name.as_bytes()), None, world)?;
+        if let Some((due, _)) = load_timer(&*world.txn, &key_of(DOCUMENTS, name.as_bytes()))? {
+            self.cancel_timer(DOCUMENTS, name.as_bytes(), due, world)?;
         }
         Ok(())
     }
@@ -250,7 +234,7 @@ impl Machine {
 
     /// Ensures that each hold has a recomputation timer, ends the holds that cover no rows, and derives the hold on
     /// file chunks from the remaining holds.
-    pub(in crate::tables::timers) fn update_holds(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+    pub(super) fn update_holds(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         let catalog = self.catalog.clone();
         // A removed application keeps its holds and their timers. Reinstalling it activates a version, which calls this
         // function again.
@@ -295,12 +279,7 @@ impl Machine {
 
     /// Ends a hold if its timer has just been applied without scheduling another page. A hold survives a timer that
     /// fails, is refused or is cancelled.
-    pub(in crate::tables::timers) fn end_hold(
-        &mut self,
-        application: &str,
-        key: &[u8],
-        world: &mut World<'_>,
-    ) -> Result<(), Stop> {
+    pub(super) fn end_hold(&mut self, application: &str, key: &[u8], world: &mut World<'_>) -> Result<(), Stop> {
         if has_holds(&self.catalog, application)
             && let Some(scope) = Scope::of_timer(key)
             && world.txn.get(TIMER_TABLE, &key_of(application, key))?.is_none()
@@ -313,11 +292,7 @@ impl Machine {
 
     /// Postpones a row's deletion if a hold has extended the row's expiry time. Returns whether the deletion was
     /// postponed.
-    pub(in crate::tables::timers) fn postpone_if_held(
-        &mut self,
-        timer: &Due,
-        world: &mut World<'_>,
-    ) -> Result<bool, Stop> {
+    pub(super) fn postpone_if_held(&mut self, timer: &Due, world: &mut World<'_>) -> Result<bool, Stop> {
         let (application, table) = application_of(&timer.owner);
         let Some(table) = table.filter(|_| has_holds(&self.catalog, application)) else {
             return Ok(false);
@@ -335,11 +310,7 @@ impl Machine {
     }
 
     /// Deletes the holds and rules of a purged application.
-    pub(in crate::tables::timers) fn forget_holds(
-        &mut self,
-        application: &str,
-        world: &mut World<'_>,
-    ) -> Result<(), Stop> {
+    pub(super) fn forget_holds(&mut self, application: &str, world: &mut World<'_>) -> Result<(), Stop> {
         if has_holds(&self.catalog, application) {
             for (name, _) in holds(&*world.txn)? {
                 self.replace(&[&[HOLDS], &name[..]].concat(), None, world)?;

@@ -14,9 +14,10 @@ mod run;
 
 use bytes::Bytes;
 
-use super::model::timers::{BY_KEY, TIMER_TABLE, by_time, due_key, key_of, next_due, parts};
+use super::model::timers::{BY_KEY, TIMER_TABLE, by_time, due_key, key_of, load_timer, next_due, parts};
+use crate::command::run::replace_row;
 use crate::state::machine::{Machine, World};
-use crate::{Feature, Outcome, Request, Stop, TableId, TimeMs};
+use crate::{Feature, Outcome, Request, Row, Stop, TableId, TimeMs};
 use queue::{due, due_of_applications};
 
 pub use failed::FAILED_TIMERS;
@@ -44,19 +45,23 @@ impl Machine {
     }
 
     fn replace(&mut self, key: &[u8], document: Option<Bytes>, world: &mut World<'_>) -> Result<(), Stop> {
-        let row = document.map(|document| crate::Row {
-            shape: crate::Shape(0),
-            document,
-        });
-        crate::command::run::replace_row(&mut self.position.digest, world.txn, TIMER_TABLE, key, row)?;
+        let row = document.map(Row::system);
+        replace_row(&mut self.position.digest, world.txn, TIMER_TABLE, key, row)?;
         Ok(())
+    }
+
+    /// Deletes a timer that is due at `at`, with its failure record and its entry in the time index.
+    fn cancel_timer(&mut self, owner: &str, key: &[u8], at: TimeMs, world: &mut World<'_>) -> Result<(), Stop> {
+        let by_key = key_of(owner, key);
+        self.take_failure(&by_key, world)?;
+        self.replace(&by_key, None, world)?;
+        self.replace(&due_key(at, owner, key), None, world)
     }
 
     /// Stores a timer's row and its entry in the time index, replacing any timer of the same owner and key.
     fn store_timer(&mut self, owner_and_key: &[u8], row: &Bytes, world: &mut World<'_>) -> Result<(), Stop> {
         let by_key = [&[BY_KEY], owner_and_key].concat();
-        let before = world.txn.get(TIMER_TABLE, &by_key)?;
-        if let Some((at, _)) = before.and_then(|row| parts(&row.document)) {
+        if let Some((at, _)) = load_timer(&*world.txn, &by_key)? {
             self.replace(&by_time(at, owner_and_key), None, world)?;
         }
         let Some((at, _)) = parts(row) else {
@@ -91,22 +96,17 @@ impl Machine {
     /// behavior is replicated, so it must not change.
     pub(crate) fn forget_timers_due(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         loop {
-            let due = if self.catalog.has(Feature::FairTimers) {
+            let mut due = if self.catalog.has(Feature::FairTimers) {
                 due_of_applications(&*world.txn, self.position.time)?
             } else {
                 due(&*world.txn, self.position.time)?
             };
-            let of_applications = due.iter().filter(|timer| !timer.owner.contains('/'));
-            let keys: Vec<(&str, &[u8], TimeMs)> = of_applications
-                .map(|timer| (timer.owner.as_str(), &timer.key[..], timer.at))
-                .collect();
-            for (owner, key, at) in &keys {
-                self.take_failure(&key_of(owner, key), world)?;
-                self.replace(&key_of(owner, key), None, world)?;
-                self.replace(&due_key(*at, owner, key), None, world)?;
-            }
-            if keys.is_empty() {
+            due.retain(|timer| !timer.owner.contains('/'));
+            if due.is_empty() {
                 break;
+            }
+            for timer in &due {
+                self.cancel_timer(&timer.owner, &timer.key, timer.at, world)?;
             }
         }
         self.timer_next = next_due(&*world.txn)?;

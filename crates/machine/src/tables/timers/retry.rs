@@ -6,7 +6,7 @@ use super::failed::{failed_keys, failure_of};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
-use crate::tables::model::timers::{TIMER_TABLE, due_key, key_of, next_due, parts, row_of};
+use crate::tables::model::timers::{TIMER_TABLE, key_of, load_timer, next_due, row_of};
 use crate::{Decision, Feature, Index, ResolveTimers, Stop, TimerAction, Version, limits, record, refused};
 
 /// Key prefix of each application's [`Sweep`]. The application's name follows.
@@ -140,8 +140,7 @@ impl Machine {
         let mut count = 0;
         for key in keys {
             let by_key = key_of(application, key);
-            let timer = world.txn.get(TIMER_TABLE, &by_key)?;
-            let timer = timer.and_then(|row| parts(&row.document));
+            let timer = load_timer(&*world.txn, &by_key)?;
             let Some(((due, document), _)) = timer.zip(failure_of(&*world.txn, &by_key)?) else {
                 continue;
             };
@@ -151,11 +150,7 @@ impl Machine {
                     let row = row_of(due.min(self.position.time), &document);
                     self.store_timer(&by_key[1..], &row, world)?;
                 }
-                TimerAction::Cancel => {
-                    self.take_failure(&by_key, world)?;
-                    self.replace(&by_key, None, world)?;
-                    self.replace(&due_key(due, application, key), None, world)?;
-                }
+                TimerAction::Cancel => self.cancel_timer(application, key, due, world)?,
             }
         }
         self.timer_next = next_due(&*world.txn)?;

@@ -11,7 +11,7 @@ use crate::command::run::{WriteOrigin, command_outcome};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::quoted;
-use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, parts, row_of};
+use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, load_timer, row_of};
 use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, Stop, TableId, TimeMs, Trap, limits};
 
 /// The command name that a table's feed reports for the deletion of an expired row.
@@ -34,11 +34,11 @@ impl Machine {
         if world.txn.get(TIMER_TABLE, &by_time)?.is_none() {
             return Ok(());
         }
-        let row = world.txn.get(TIMER_TABLE, &by_key)?;
+        let stored = load_timer(&*world.txn, &by_key)?;
         for key in [&by_key, &by_time] {
             self.replace(key, None, world)?;
         }
-        let Some((_, document)) = row.and_then(|row| parts(&row.document)) else {
+        let Some((_, document)) = stored else {
             return Ok(());
         };
         let is_out_of_reach = match ending {

@@ -68,6 +68,11 @@ pub(crate) fn parts(row: &Bytes) -> Option<(TimeMs, Bytes)> {
     Some((TimeMs(u64::from_be_bytes(*due)), row.slice(due.len()..)))
 }
 
+/// Reads the due time and the document of the timer that is stored under `by_key`.
+pub(crate) fn load_timer(state: &dyn StateRead, by_key: &[u8]) -> Result<Option<(TimeMs, Bytes)>, StateError> {
+    Ok(state.get(TIMER_TABLE, by_key)?.and_then(|row| parts(&row.document)))
+}
+
 /// Returns the key of a timer's row.
 pub(crate) fn key_of(owner: &str, key: &[u8]) -> Vec<u8> {
     [&[BY_KEY], owner.as_bytes(), &[0], key].concat()
