@@ -10,7 +10,7 @@ use super::model::state::State;
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::system::{KAFKA_TABLE, decode};
-use crate::{Row, Shape, StateError, StateRead, limits};
+use crate::{Row, StateError, StateRead, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.
 #[derive(Clone, Copy)]
@@ -117,26 +117,14 @@ impl ApplyContext<'_, '_> {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &impl Codec) -> Result<(), StateError> {
-        let row = Row {
-            shape: Shape(0),
-            document: value.to_bytes().into(),
-        };
-        replace_row(
-            &mut self.machine.position.digest,
-            self.world.txn,
-            KAFKA_TABLE,
-            key,
-            Some(row),
-        )
+        self.write(key, Some(Row::system(value.to_bytes())))
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), StateError> {
-        replace_row(
-            &mut self.machine.position.digest,
-            self.world.txn,
-            KAFKA_TABLE,
-            key,
-            None,
-        )
+        self.write(key, None)
+    }
+
+    fn write(&mut self, key: &[u8], row: Option<Row>) -> Result<(), StateError> {
+        replace_row(&mut self.machine.position.digest, self.world.txn, KAFKA_TABLE, key, row)
     }
 }

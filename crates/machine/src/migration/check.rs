@@ -60,9 +60,7 @@ fn check_table(
     version: &ApplicationVersion,
     position: usize,
 ) -> Result<(), String> {
-    let PlanMigration {
-        application, tables, ..
-    } = plan;
+    let (application, tables) = (&plan.application, &plan.tables);
     let MigrationTable {
         from,
         to,

@@ -10,9 +10,10 @@ impl Machine {
     pub(crate) fn import_events(&mut self, index: Index, request: &ImportEvents, world: &mut World<'_>) -> Decision {
         let catalog = self.catalog.clone();
         let position = usize::try_from(request.stream).unwrap_or(usize::MAX);
-        let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
-        let running = migration.filter(|(.., migration)| !migration.paused);
-        let stream = running.and_then(|(.., migration)| migration.plan.streams.get(position));
+        let running = catalog
+            .running_migration(request.change)
+            .filter(|migration| !migration.paused);
+        let stream = running.and_then(|migration| migration.plan.streams.get(position));
         let end = |stream: &String| self.position.streams.get(stream).copied().unwrap_or_default();
         let begins = |end: Offset| end < request.from && request.events.is_empty();
         let fitting = stream.filter(|stream| end(stream) == request.from || begins(end(stream)));
@@ -29,14 +30,8 @@ impl Machine {
         }
         self.trail.clear();
         for event in &request.events {
-            self.emit_at(
-                event.time,
-                stream,
-                event.key.as_deref(),
-                &event.value,
-                event.version,
-                world.txn,
-            );
+            let key = event.key.as_deref();
+            self.emit_at(event.time, stream, key, &event.value, event.version, world.txn);
         }
         self.position.digest.chain(&self.trail);
         let at = (index, self.position.time);

@@ -137,6 +137,11 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
 }
 
 impl Catalog {
+    fn running_migration(&self, id: ChangeId) -> Option<&Migration> {
+        let (.., migration) = self.migrations().find(|(running, ..)| *running == id)?;
+        Some(migration)
+    }
+
     fn migration_mut(&mut self, id: ChangeId) -> Option<&mut Migration> {
         let change = self.changes.get_mut(&id).filter(|change| !change.stage.is_final())?;
         match &mut change.subject {

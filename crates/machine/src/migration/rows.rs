@@ -38,7 +38,7 @@ fn violation(key: &Bytes, reason: String) -> RowViolation {
 impl Machine {
     /// Checks that all code needed to import the migration's rows is available, before any row is written.
     pub(crate) fn require_code_for(&self, id: ChangeId, world: &mut World<'_>) -> Result<(), Stop> {
-        let Some((.., migration)) = self.catalog.migrations().find(|(progress, ..)| *progress == id) else {
+        let Some(migration) = self.catalog.running_migration(id) else {
             return Ok(());
         };
         self.require_code_of(&migration.plan.application, world)?;
@@ -56,16 +56,14 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let catalog = self.catalog.clone();
-        let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
+        let migration = catalog.running_migration(request.change);
         let position = usize::try_from(request.table).unwrap_or(usize::MAX);
         let is_next = |progress: &&TableProgress| progress.cursor == request.after && progress.stuck.is_none();
-        let found = migration
-            .filter(|(.., migration)| !migration.paused)
-            .and_then(|(.., migration)| {
-                let progress = migration.tables.get(position).filter(is_next)?;
-                let tables = Tables::of(&catalog, &migration.plan.application)?;
-                Some((migration.plan.tables.get(position)?, progress, tables))
-            });
+        let found = migration.filter(|migration| !migration.paused).and_then(|migration| {
+            let progress = migration.tables.get(position).filter(is_next)?;
+            let tables = Tables::of(&catalog, &migration.plan.application)?;
+            Some((migration.plan.tables.get(position)?, progress, tables))
+        });
         let Some((spec, progress, tables)) = found else {
             let reason = format!(
                 "the row batch for migration {} is stale: the migration has changed since the batch was proposed",

@@ -38,16 +38,12 @@ impl Machine {
     }
 
     pub(crate) fn pin_consumer(&mut self, index: Index, pin: &PinConsumer) -> Decision {
-        let PinConsumer {
-            stream,
-            consumer,
-            version,
-        } = pin;
+        let (stream, consumer) = (&pin.stream, &pin.consumer);
         let known = self.extent(stream).and_then(|_| {
             let known = self.consumers.shared().get(stream, consumer);
             known.map(drop).ok_or_else(|| unknown_consumer(stream, consumer))
         });
-        let Some(version) = *version else {
+        let Some(version) = pin.version else {
             if known.is_ok() {
                 self.unpin(stream, consumer);
             }

@@ -197,21 +197,15 @@ pub struct PendingImport {
 /// Describes the status and any remedy.
 impl fmt::Display for PendingImport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PendingImport {
-            table,
-            read,
-            paused,
-            source_error,
-            stuck,
-        } = self;
-        match stuck {
+        let (table, read, source_error) = (&self.table, self.read, &self.source_error);
+        match &self.stuck {
             Some(row) => write!(
                 formatter,
                 "a row cannot be imported into table {table} ({}): fix the cause and resume (seachange migrate \
                  resume), or skip the row (--skip)",
                 row.message()
             ),
-            None if *paused => write!(formatter, "table {table} is paused after {read} rows"),
+            None if self.paused => write!(formatter, "table {table} is paused after {read} rows"),
             None if !source_error.is_empty() => {
                 write!(
                     formatter,

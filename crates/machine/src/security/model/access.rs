@@ -227,10 +227,7 @@ impl Verdict<'_> {
     /// Returns whether the action is permitted.
     #[must_use]
     pub fn is_allowed(&self) -> bool {
-        match self {
-            Verdict::Granted { .. } | Verdict::Owner => true,
-            Verdict::Denied | Verdict::Revoked => false,
-        }
+        matches!(self, Verdict::Granted { .. } | Verdict::Owner)
     }
 }
 

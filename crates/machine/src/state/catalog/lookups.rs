@@ -136,6 +136,10 @@ impl Catalog {
         self.moves.get(application)?.running.as_ref()
     }
 
+    pub(crate) fn moving_mut(&mut self, application: &str) -> Option<&mut RunningMoves> {
+        self.moves.get_mut(application)?.running.as_mut()
+    }
+
     /// Resolves a table name for the active version, the version that a revert would restore, or the upcoming version.
     pub(crate) fn table_of(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
         let running = self.running_change(application);

@@ -155,8 +155,7 @@ impl Machine {
             self.catalog_mut().expiring.extend(indexing.expiring);
         }
         for (number, delta) in indexing.moves {
-            let moves = self.catalog_mut().moves.get_mut(name);
-            let moving = moves.and_then(|moves| moves.running.as_mut());
+            let moving = self.catalog_mut().moving_mut(name);
             if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
                 one.merge(delta);
             }

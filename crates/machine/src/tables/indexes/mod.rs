@@ -24,9 +24,9 @@ pub fn name_of(table: &str, index: &str) -> String {
 
 /// An index that some version needs.
 struct Needed<'c> {
-    pub(crate) spec: &'c TableIndex,
-    pub(crate) rows_of: TableId,
-    pub(crate) shape: Shape,
+    spec: &'c TableIndex,
+    rows_of: TableId,
+    shape: Shape,
     ahead: Option<ChangeId>,
 }
 

@@ -89,8 +89,7 @@ impl Machine {
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
         self.commit_indexing(name, indexing, effects, world)?;
-        let moves = self.catalog_mut().moves.get_mut(name);
-        let moving = moves.and_then(|moves| moves.running.as_mut());
+        let moving = self.catalog_mut().moving_mut(name);
         if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
             one.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {

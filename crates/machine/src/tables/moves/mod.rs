@@ -138,11 +138,7 @@ fn is_converted(versions: &BTreeMap<Version, ApplicationVersion>, version: Versi
 /// Sets the direction of the moves according to whether the new version is active.
 fn set_direction(catalog: &mut Catalog, name: &str, switched: bool) {
     let tracks_partial_rows = catalog.has(Feature::PartialRows);
-    let moves = catalog.moves.get_mut(name);
-    let Some(moving) = moves
-        .and_then(|moves| moves.running.as_mut())
-        .filter(|moving| moving.switched != switched)
-    else {
+    let Some(moving) = catalog.moving_mut(name).filter(|moving| moving.switched != switched) else {
         return;
     };
     moving.switched = switched;

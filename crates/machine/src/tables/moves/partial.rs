@@ -51,7 +51,7 @@ pub(crate) fn require_approval(catalog: &Catalog, change: ChangeId) -> Result<()
 pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<ChangeEventKind> {
     let problem = describe(catalog, change)?;
     let name = catalog.upgrade(change)?.application.clone();
-    catalog.moves.get_mut(&name)?.running.as_mut()?.approved = true;
+    catalog.moving_mut(&name)?.approved = true;
     let text = format!("approved: a revert may restore partial documents ({problem})");
     Some(ChangeEventKind::Text { text })
 }
