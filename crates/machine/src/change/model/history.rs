@@ -424,11 +424,11 @@ impl fmt::Display for ChangeEventKind {
                 cause,
                 to,
                 from_index,
-                position: place,
+                position,
             } => {
                 write_trigger(formatter, trigger, cause.as_ref())?;
                 write_reverted(formatter, *to, *from_index)?;
-                within_entry(formatter, *place)
+                within_entry(formatter, *position)
             }
             ChangeEventKind::Aborted => formatter.write_str("aborted: nothing has changed"),
             ChangeEventKind::MembersPlanned { added, removed } => members(formatter, added, removed),
@@ -449,14 +449,29 @@ impl fmt::Display for ChangeEventKind {
 /// Formats the events of migrations and takeovers.
 fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     match what {
-        ChangeEventKind::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
-        ChangeEventKind::MigrationComplete { rows, follows } => arrived(formatter, *rows, *follows),
+        ChangeEventKind::MigrationPlanned { application, cluster } => {
+            let cluster = cluster.name();
+            write!(formatter, "planned: rows of {application} come from cluster {cluster}")
+        }
+        ChangeEventKind::MigrationComplete { rows, follows: true } => write!(
+            formatter,
+            "{rows} rows were written; what changes there comes from now on"
+        ),
+        ChangeEventKind::MigrationComplete { rows, follows: false } => {
+            write!(formatter, "done: {rows} rows were written")
+        }
         ChangeEventKind::MigrationStopped => formatter.write_str("stopped: what has come stays"),
         ChangeEventKind::TakeoverPlanned { cluster, excluded } => takes_over(formatter, *cluster, excluded),
         ChangeEventKind::OtherFenced { fence } => {
             write!(formatter, "the other cluster has stopped at its entry {fence}")
         }
-        ChangeEventKind::TakenOver { from_index, forced } => taken_over(formatter, *from_index, *forced),
+        ChangeEventKind::TakenOver { from_index, forced } => {
+            let forced = if *forced { ", by force" } else { "" };
+            write!(
+                formatter,
+                "switched: this cluster serves from entry {from_index} on{forced}"
+            )
+        }
         ChangeEventKind::TakeoverAbandoned => {
             formatter.write_str("given up, unless the other cluster has handed over already")
         }
@@ -464,12 +479,12 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) 
         ChangeEventKind::TakeoverFinalized { cluster } => {
             write!(
                 formatter,
-                "finalized: cluster {:016x} cannot take over again",
-                cluster.0
+                "finalized: cluster {} cannot take over again",
+                cluster.name()
             )
         }
         ChangeEventKind::TakeoverReverted { cluster } => {
-            write!(formatter, "reverted: cluster {:016x} serves again", cluster.0)
+            write!(formatter, "reverted: cluster {} serves again", cluster.name())
         }
         other => write_security_event(formatter, other),
     }
@@ -479,7 +494,7 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) 
 fn write_security_event(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     let back = |finalized| if finalized { "" } else { "; there is a way back" };
     match what {
-        ChangeEventKind::SecurityPlanned { description: what } => write!(formatter, "planned: nodes take {what}"),
+        ChangeEventKind::SecurityPlanned { description } => write!(formatter, "planned: nodes take {description}"),
         ChangeEventKind::SecurityWaits => formatter.write_str("somebody has come again who could not do with it"),
         ChangeEventKind::SecuritySwitched {
             tls_only: true,
@@ -552,44 +567,17 @@ fn members(formatter: &mut fmt::Formatter<'_>, added: &[NamedNode], removed: &[N
     }
 }
 
-fn arriving(formatter: &mut fmt::Formatter<'_>, application: &str, cluster: ClusterId) -> fmt::Result {
-    write!(
-        formatter,
-        "planned: rows of {application} come from cluster {:016x}",
-        cluster.0
-    )
-}
-
-fn arrived(formatter: &mut fmt::Formatter<'_>, rows: u64, follows: bool) -> fmt::Result {
-    if follows {
-        write!(
-            formatter,
-            "{rows} rows were written; what changes there comes from now on"
-        )
-    } else {
-        write!(formatter, "done: {rows} rows were written")
-    }
-}
-
 fn takes_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, excluded: &[String]) -> fmt::Result {
     write!(
         formatter,
-        "planned: the clients of cluster {:016x} come here",
-        cluster.0
+        "planned: the clients of cluster {} come here",
+        cluster.name()
     )?;
     if excluded.is_empty() {
         Ok(())
     } else {
         write!(formatter, ", without {}", excluded.join(", "))
     }
-}
-
-fn taken_over(formatter: &mut fmt::Formatter<'_>, from_index: Index, forced: bool) -> fmt::Result {
-    let forced = if forced { ", by force" } else { "" };
-    write!(
-        formatter,
-        "switched: this cluster serves from entry {from_index} on{forced}"
-    )
 }
 
 fn write_trigger(formatter: &mut fmt::Formatter<'_>, trigger: &Trigger, cause: Option<&RevertCause>) -> fmt::Result {
