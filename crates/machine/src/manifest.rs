@@ -137,11 +137,11 @@ impl Manifest {
     }
 
     fn check_counts(&self) -> Result<(), Error> {
-        let lists = [
-            ("commands", names_of(&self.commands, |command| &command.name)),
-            ("queries", self.queries.iter().map(String::as_str).collect()),
-            ("tables", names_of(&self.tables, |table| &table.name)),
-            ("streams", self.streams.iter().map(String::as_str).collect()),
+        let lists: [(&str, Vec<&String>); 4] = [
+            ("commands", self.commands.iter().map(|command| &command.name).collect()),
+            ("queries", self.queries.iter().collect()),
+            ("tables", self.tables.iter().map(|table| &table.name).collect()),
+            ("streams", self.streams.iter().collect()),
         ];
         for (what, mut names) in lists {
             let count = names.len();
@@ -170,10 +170,6 @@ impl Manifest {
     pub fn table(&self, name: &str) -> Option<&TableSpec> {
         self.tables.iter().find(|table| table.name == name)
     }
-}
-
-fn names_of<T>(items: &[T], name: impl Fn(&T) -> &String) -> Vec<&str> {
-    items.iter().map(|item| name(item).as_str()).collect()
 }
 
 #[cfg(test)]

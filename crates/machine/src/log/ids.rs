@@ -16,12 +16,12 @@ macro_rules! number {
             }
         }
 
-        impl super::codec::Codec for $name {
+        impl Codec for $name {
             fn encode(&self, out: &mut Vec<u8>) {
                 self.0.encode(out);
             }
-            fn decode(reader: &mut super::codec::Reader<'_>) -> Result<Self, super::codec::Error> {
-                Ok($name(super::codec::Codec::decode(reader)?))
+            fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+                Ok($name(Codec::decode(reader)?))
             }
         }
     };
@@ -170,11 +170,11 @@ impl fmt::Debug for Digest {
     }
 }
 
-impl super::codec::Codec for Digest {
+impl Codec for Digest {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.0);
     }
-    fn decode(reader: &mut super::codec::Reader<'_>) -> Result<Self, super::codec::Error> {
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let bytes = reader.take(32)?;
         let mut digest = [0; 32];
         digest.copy_from_slice(bytes);

@@ -67,18 +67,14 @@ impl Break {
     pub(crate) fn all(breaks: &[Break]) -> String {
         let is_command = |one: &&Break| matches!(one, Break::Command { .. });
         let commands: Vec<&Break> = breaks.iter().filter(is_command).collect();
-        let commands = (!commands.is_empty()).then(|| format!("which drops {}", listed(commands, ", ")));
+        let commands = (!commands.is_empty()).then(|| format!("which drops {}", Break::commands(commands)));
         let events = breaks.iter().filter(|one| !is_command(one)).map(Break::to_string);
         commands.into_iter().chain(events).collect::<Vec<_>>().join("; ")
     }
 
     /// Formats a list of dropped commands.
-    pub(crate) fn commands(dropped: &[Break]) -> String {
-        listed(dropped, ", ")
+    pub(crate) fn commands<'b>(dropped: impl IntoIterator<Item = &'b Break>) -> String {
+        let names: Vec<String> = dropped.into_iter().map(Break::to_string).collect();
+        names.join(", ")
     }
-}
-
-fn listed<'b>(breaks: impl IntoIterator<Item = &'b Break>, between: &str) -> String {
-    let breaks: Vec<String> = breaks.into_iter().map(Break::to_string).collect();
-    breaks.join(between)
 }
