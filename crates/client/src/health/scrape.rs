@@ -41,7 +41,7 @@ impl Scrape {
     pub fn histogram(&self, name: &str, labels: &[(&str, &str)]) -> Histogram {
         let samples = self.0.get(&format!("{name}_bucket"));
         let buckets = samples.into_iter().flatten().filter(|(found, _)| has(found, labels));
-        let bucket = |(labels, count): &(Labels, f64)| Some((number(labels.get("le")?)?, *count));
+        let bucket = |(labels, count): &(Labels, f64)| Some((labels.get("le")?.parse::<f64>().ok()?, *count));
         let mut buckets: Vec<(f64, f64)> = buckets.filter_map(bucket).collect();
         buckets.sort_by(|one, other| one.0.total_cmp(&other.0));
         Histogram(buckets)
@@ -57,7 +57,7 @@ fn has(found: &Labels, wanted: &[(&str, &str)]) -> bool {
 /// Parses a line such as `name{label="value"} 1` into its name, labels and value.
 fn sample(line: &str) -> Option<(&str, Labels, f64)> {
     let (head, value) = line.rsplit_once(' ')?;
-    let value = number(value)?;
+    let value: f64 = value.parse().ok()?;
     let Some((name, labels)) = head.split_once('{') else {
         return Some((head, Labels::new(), value));
     };
@@ -87,13 +87,6 @@ fn quoted(text: &str) -> Option<(String, &str)> {
         }
     }
     None
-}
-
-fn number(text: &str) -> Option<f64> {
-    match text {
-        "+Inf" => Some(f64::INFINITY),
-        other => other.parse().ok(),
-    }
 }
 
 impl Histogram {
