@@ -44,8 +44,9 @@ impl Frames {
                 (correlation, Err(refusal), &self.sessions)
             }
         };
-        tracing::debug!(correlation, status = status_of(&result), "responding");
-        metrics.record(status_of(&result), self.router.observer.now() - received);
+        let status = result.as_ref().map_or_else(|refusal| refusal.0.status, |_| 200);
+        tracing::debug!(correlation, status, "responding");
+        metrics.record(status, self.router.observer.now() - received);
         vec![(correlation, result.unwrap_or_else(|refusal| error_frame(&refusal)))]
     }
 
@@ -257,14 +258,6 @@ fn handed_over() -> ApiError {
         Code::Unavailable,
         "another cluster has taken over, so the request had no effect: reconnect to reach that cluster",
     )
-}
-
-/// Returns the equivalent HTTP status of a response.
-fn status_of(result: &Result<FromServer, ApiError>) -> u16 {
-    match result {
-        Ok(_) => 200,
-        Err(refusal) => refusal.0.status,
-    }
 }
 
 fn reply_of(reply: machine::Reply) -> Reply {

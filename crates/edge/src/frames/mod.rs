@@ -113,10 +113,8 @@ impl Frames {
     ) -> Result<(HelloAnswer, AuthenticatedClient), ApiError> {
         let token = hello.token.as_ref().map(|token| token.0.as_str());
         self.authenticator.catch_up_for_token(token).await?;
-        let (client, permission) = (
-            self.authenticator.authenticate_hello(transport, token)?,
-            Action::to(Right::See),
-        );
+        let client = self.authenticator.authenticate_hello(transport, token)?;
+        let permission = Action::to(Right::See);
         self.authenticator.catch_up_for_right(&client, &permission).await?;
         self.authenticator.require(&client, &permission)?;
         self.authenticator.count_connection(transport, &client)?;
@@ -145,17 +143,13 @@ impl Frames {
                 ),
             ));
         }
-        let successor = catalog.cluster.service.successor();
-        let members = match successor {
-            Some(fence) => fence.addresses.clone(),
-            None => {
-                let members = status.members.iter();
-                members.filter_map(|member| self.router.address(member.node)).collect()
-            }
-        };
-        let leader = match successor {
-            Some(fence) => Some(successor::any_address(&self.server.environment, fence)),
-            None => status.leader.and_then(|leader| self.router.address(leader)),
+        let (members, leader) = if let Some(fence) = catalog.cluster.service.successor() {
+            let leader = successor::any_address(&self.server.environment, fence);
+            (fence.addresses.clone(), Some(leader))
+        } else {
+            let address = |node| self.router.address(node);
+            let members = status.members.iter().filter_map(|member| address(member.node));
+            (members.collect(), status.leader.and_then(address))
         };
         let recoveries = &catalog.cluster.members.recoveries;
         Ok(HelloAnswer {

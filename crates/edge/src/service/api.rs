@@ -281,12 +281,8 @@ impl Api {
     /// Waits briefly until this node has applied `index`, so that the client's next request sees the write. The wait is
     /// bounded, so a lagging or parked node does not delay the response indefinitely.
     pub(crate) async fn wait_for_applied(&self, index: Index) {
-        let _ = timeout(
-            &self.environment,
-            limits::CATCH_UP_TIME_MAX,
-            self.cluster.applied(index),
-        )
-        .await;
+        let applied = self.cluster.applied(index);
+        let _ = timeout(&self.environment, limits::CATCH_UP_TIME_MAX, applied).await;
     }
 
     /// Performs a read, retrying until the deadline while no leader can confirm it.

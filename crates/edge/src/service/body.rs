@@ -27,7 +27,7 @@ pub(crate) struct BodyOptions<'w> {
 pub(crate) async fn read(
     api: &Api,
     headers: &HeaderMap,
-    body: Body,
+    mut body: Body,
     BodyOptions { bytes_max, what, as_is }: BodyOptions<'_>,
 ) -> Result<Bytes, ApiError> {
     let (environment, limits) = (&api.environment, &api.limits);
@@ -40,7 +40,6 @@ pub(crate) async fn read(
         return Err(too_large(what, bytes_max));
     }
     let is_gzip = is_gzip_encoded(headers)?;
-    let mut body = body;
     let mut arrived = BodyBuffer::default();
     let mut before = 0;
     let ended = loop {
@@ -177,9 +176,7 @@ async fn discard(body: &mut Body, bytes_max: usize) {
     }
 }
 
-fn too_large(what: &str, bytes_max: usize) -> ApiError {
-    ApiError::new(
-        Code::TooLarge,
-        format!("{what} must not exceed {bytes_max} bytes; the request had no effect"),
-    )
+pub(super) fn too_large(what: &str, bytes_max: usize) -> ApiError {
+    let detail = format!("{what} must not exceed {bytes_max} bytes; the request had no effect");
+    ApiError::new(Code::TooLarge, detail)
 }

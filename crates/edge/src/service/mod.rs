@@ -144,8 +144,7 @@ impl Encoded {
         let body =
             serde_json::to_vec(body).map_err(|error| ApiError::malformed(format!("{what} is invalid: {error}")))?;
         if body.len() > DOCUMENT_BODY_BYTES_MAX {
-            let detail = format!("{what} must not exceed {DOCUMENT_BODY_BYTES_MAX} bytes; the request had no effect");
-            return Err(ApiError::new(Code::TooLarge, detail));
+            return Err(body::too_large(what, DOCUMENT_BODY_BYTES_MAX));
         }
         Ok(Encoded {
             method: Method::POST,

@@ -128,15 +128,13 @@ async fn propose_chunks(
     // Always send the last chunk, even if it is stored. That keeps the module from being garbage-collected before the
     // client plans a change with it.
     let last_chunk = (bytes.len() - 1) / MODULE_CHUNK_BYTES * MODULE_CHUNK_BYTES;
-    let mut at = usize::try_from(stored_bytes).unwrap_or(usize::MAX).min(last_chunk);
-    while at < bytes.len() {
-        let chunk = bytes.slice(at..bytes.len().min(at + MODULE_CHUNK_BYTES));
-        let next = at + chunk.len();
+    let start = usize::try_from(stored_bytes).unwrap_or(usize::MAX).min(last_chunk);
+    for at in (start..bytes.len()).step_by(MODULE_CHUNK_BYTES) {
         let body = Body::ModuleChunk(ModuleChunk {
             module,
             bytes_total: bytes.len() as u64,
             at: at as u64,
-            bytes: chunk,
+            bytes: bytes.slice(at..bytes.len().min(at + MODULE_CHUNK_BYTES)),
         });
         let body = work.request.attribute(body, &api.cluster.catalog());
         match api.router.propose(work, &body).await? {
@@ -149,7 +147,6 @@ async fn propose_chunks(
                 return Ok(Err(codes::unexpected(&decision)));
             }
         }
-        at = next;
     }
     Ok(Ok(last))
 }

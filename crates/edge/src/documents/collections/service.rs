@@ -110,15 +110,11 @@ pub(crate) async fn require_with(
             put_collection(manifest, name, rules);
         }
     };
-    let changed = change(api, context, &add).await?;
-    if changed.done {
-        Ok(())
-    } else {
-        Err(ApiError::new(
-            Code::Unavailable,
-            format!("collection {name} is still being created, so nothing was written: retry after a delay"),
-        ))
+    if change(api, context, &add).await?.done {
+        return Ok(());
     }
+    let detail = format!("collection {name} is still being created, so nothing was written: retry after a delay");
+    Err(ApiError::new(Code::Unavailable, detail))
 }
 
 /// Installs or upgrades the module if necessary, so that its commands and queries can be used.
@@ -224,10 +220,8 @@ async fn wait_for_change(api: &Api, context: &RequestContext, id: ChangeId) -> R
         if !done && let Some(detail) = unique_violation(api, context, &catalog, id) {
             // Abort the change, which would otherwise block all other changes until the duplicates are fixed.
             abort(api, context, id).await?;
-            return Err(ApiError::new(
-                Code::DocumentDuplicate,
-                format!("{detail}; the request had no effect"),
-            ));
+            let detail = format!("{detail}; the request had no effect");
+            return Err(ApiError::new(Code::DocumentDuplicate, detail));
         }
         if done || api.environment.clock.now() > deadline {
             return Ok(Changed::new(Some(id.0), done));

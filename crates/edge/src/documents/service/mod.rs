@@ -99,44 +99,32 @@ pub(super) async fn list(
     ids: Range,
     parameters: DocumentsParameters,
 ) -> Result<DocumentList, ApiError> {
-    let DocumentsParameters {
-        by,
-        equals,
-        prefix,
-        start,
-        end,
-        limit,
-        reverse,
-        cursor,
-        consistency,
-    } = parameters;
-
-    let page = match by {
+    let page = match parameters.by {
         Some(index) => {
             let parameters = IndexRowsParameters {
-                equals,
-                prefix,
-                start,
-                end,
-                limit,
-                reverse,
-                cursor,
-                consistency,
+                equals: parameters.equals,
+                prefix: parameters.prefix,
+                start: parameters.start,
+                end: parameters.end,
+                limit: parameters.limit,
+                reverse: parameters.reverse,
+                cursor: parameters.cursor,
+                consistency: parameters.consistency,
             };
             tables::service::scan_index(api, APPLICATION, collection, &index, &parameters).await
         }
-        None if equals.is_some() => {
+        None if parameters.equals.is_some() => {
             return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
         }
         None => {
             let parameters = RowsParameters {
-                prefix,
-                start,
-                end,
-                limit,
-                reverse,
-                cursor,
-                consistency,
+                prefix: parameters.prefix,
+                start: parameters.start,
+                end: parameters.end,
+                limit: parameters.limit,
+                reverse: parameters.reverse,
+                cursor: parameters.cursor,
+                consistency: parameters.consistency,
             };
             tables::service::scan(api, APPLICATION, collection, ids, &parameters).await
         }

@@ -18,35 +18,25 @@ pub(crate) async fn send_rows(
 ) -> Result<Written<MigrationRowsTaken>, ApiError> {
     let (requested, request) = (call.input, call.request);
     let catalog = api.fresh_catalog().await?.1;
+    let table = &requested.table;
     let unknown = || {
-        ApiError::new(
-            Code::UnknownChange,
-            format!(
-                "there is no migration {id} that accepts rows for table {:?}",
-                requested.table
-            ),
-        )
+        let detail = format!("there is no migration {id} that accepts rows for table {table:?}");
+        ApiError::new(Code::UnknownChange, detail)
     };
     let mut migrations = catalog.migrations();
     let (.., migration) = migrations.find(|(one, ..)| one.0 == id).ok_or_else(unknown)?;
-    let position = migration
-        .plan
-        .tables
-        .iter()
-        .position(|table| table.to == requested.table);
-    let position = position
-        .filter(|_| migration.plan.from.is_empty())
-        .ok_or_else(unknown)?;
+    let plan = &migration.plan;
+    let position = plan.tables.iter().position(|planned| planned.to == *table);
+    let position = position.filter(|_| plan.from.is_empty()).ok_or_else(unknown)?;
     let before = migration.tables[position].clone();
-    let application = catalog.active_version(&migration.plan.application);
-    let spec = application.and_then(|version| version.manifest.table(&requested.table));
+    let application = catalog.active_version(&plan.application);
+    let spec = application.and_then(|version| version.manifest.table(table));
     let shape = spec.map_or(Shape(1), |spec| spec.shape);
-    let is_documents =
-        migration.plan.application == collections::APPLICATION && !collections::is_internal_table(&requested.table);
+    let is_documents = plan.application == collections::APPLICATION && !collections::is_internal_table(table);
     let mut rows = Vec::with_capacity(requested.rows.len());
     for (number, row) in (before.read + 1..).zip(requested.rows) {
         let document = match row.document {
-            Some(document) if is_documents => Some(as_row(api, &requested.table, &row.key, document).await?),
+            Some(document) if is_documents => Some(as_row(api, table, &row.key, document).await?),
             document => document,
         };
         let stored = document.as_deref().filter(|_| is_documents);
@@ -112,10 +102,8 @@ async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Res
         .get(collections::APPLICATION, collection, key.to_owned(), Consistency::Stale)
         .await?;
     let known = before.as_ref().and_then(|row| Stored::read(row).ok());
-    if let Some((row, _)) = before
-        .as_ref()
-        .zip(known.as_ref())
-        .filter(|(_, known)| known.has_document(&document))
+    if let (Some(row), Some(known)) = (&before, &known)
+        && known.has_document(&document)
     {
         return Ok(String::from_utf8_lossy(row).into_owned());
     }
