@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use self::duties::DutyLoop;
-use environment::Environment;
 use machine::{MemberAttributes, RegisterNode};
 use parking_lot::RwLock;
 use tracing::{Instrument, debug, debug_span};
@@ -53,7 +52,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     let environment = node.leader.environment();
     let peers = || node.leader.peers().clone();
     let lifecycle = || node.maintenance.lifecycle().clone();
-    start_reporting_tasks(environment, node, shared, config.register);
+    start_reporting_tasks(node, shared, config.register);
 
     let monitor = LeadershipMonitor {
         watch: watch(node),
@@ -67,7 +66,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     let task = fitness_task::run(watch(node), node.log.clone(), node.fitness.clone());
     environment.spawn("fitness", task);
 
-    start_maintenance_tasks(environment, node, applied_bytes, config.options);
+    start_maintenance_tasks(node, applied_bytes, config.options);
 
     let task = discovery::run(watch(node), node.clocks.clone(), peers(), lifecycle(), config.join);
     environment.spawn("discovery", task);
@@ -84,12 +83,8 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 }
 
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
-fn start_reporting_tasks(
-    environment: &Environment,
-    node: &Arc<Handle>,
-    shared: &Arc<RwLock<SharedState>>,
-    register: RegisterNode,
-) {
+fn start_reporting_tasks(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, register: RegisterNode) {
+    let environment = node.leader.environment();
     let registrar = Registrar {
         watch: watch(node),
         proposer: proposer(node),
@@ -128,12 +123,8 @@ fn start_reporting_tasks(
     environment.spawn("security", tls::run(watch(node), proposer(node)));
 }
 
-fn start_maintenance_tasks(
-    environment: &Environment,
-    node: &Arc<Handle>,
-    applied_bytes: Arc<AtomicU64>,
-    options: MaintenanceOptions,
-) {
+fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, options: MaintenanceOptions) {
+    let environment = node.leader.environment();
     let (group, log) = (|| node.group.clone(), || node.log.clone());
     let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.lifecycle().clone());
     let interval_bytes = options.snapshot_log_bytes;
@@ -172,15 +163,11 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
     };
     let (streams, state) = (node.streams.clone(), node.applied_state.clone());
     spawn_on_leader(node, "duties", move || {
-        let trims = Trims::new(retention, streams.clone(), state.clone());
-        duty_loop
-            .clone()
-            .run(duties::all(trims, options.scan_interval, started))
+        let trims = Trims::new(retention, streams, state);
+        duty_loop.run(duties::all(trims, options.scan_interval, started))
     });
     let (state, clocks, commands, metrics) = (watch(node), node.clocks.clone(), node.clone(), node.metrics.clone());
-    spawn_on_leader(node, "timers", move || {
-        timers::run(state.clone(), clocks.clone(), commands.clone(), metrics.clone())
-    });
+    spawn_on_leader(node, "timers", move || timers::run(state, clocks, commands, metrics));
     let reconciler = MembershipReconciler {
         watch: watch(node),
         group: node.group.clone(),
@@ -188,9 +175,9 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
         followers: node.followers.clone(),
         reads: node.clone(),
     };
-    spawn_on_leader(node, "members", move || reconciler.clone().run());
+    spawn_on_leader(node, "members", move || reconciler.run());
     let (state, commands) = (watch(node), node.clone());
-    spawn_on_leader(node, "backfill", move || backfill::run(state.clone(), commands.clone()));
+    spawn_on_leader(node, "backfill", move || backfill::run(state, commands));
 }
 
 /// Starts the tasks with which the leader contacts other clusters.
@@ -207,26 +194,22 @@ fn start_migration_tasks(node: &Arc<Handle>) {
         streams: node.clone(),
         lags: lags.clone(),
     };
-    spawn_on_leader(node, "migrations", move || copier.clone().run());
+    spawn_on_leader(node, "migrations", move || copier.run());
     let driver = TakeoverDriver {
         watch: watch(node),
         remote: remote.clone(),
         commands: node.clone(),
         lags,
     };
-    spawn_on_leader(node, "takeover", move || driver.clone().run());
+    spawn_on_leader(node, "takeover", move || driver.run());
     let (state, clusters, commands) = (watch(node), remote.clone(), node.clone());
-    spawn_on_leader(node, "rollback", move || {
-        rollback::run(state.clone(), clusters.clone(), commands.clone())
-    });
+    spawn_on_leader(node, "rollback", move || rollback::run(state, clusters, commands));
     let (state, commands) = (watch(node), node.clone());
-    spawn_on_leader(node, "ownership", move || {
-        ownership::run(state.clone(), remote.clone(), commands.clone())
-    });
+    spawn_on_leader(node, "ownership", move || ownership::run(state, remote, commands));
 }
 
-/// Runs a new `task` each time that this node becomes a leader with current state. See [`LeaderGate`].
-fn spawn_on_leader<F>(node: &Handle, name: &'static str, task: impl Fn() -> F + Send + 'static)
+/// Runs a clone of `task` each time that this node becomes a leader with current state. See [`LeaderGate`].
+fn spawn_on_leader<F>(node: &Handle, name: &'static str, task: impl FnOnce() -> F + Clone + Send + 'static)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -237,6 +220,7 @@ where
             match gate.current_term() {
                 Some(term) => {
                     debug!(target: ELECTION, %node, %term, task = name, "starting a leader task");
+                    let task = task.clone();
                     let task = task().instrument(debug_span!(target: CHANGE, "leader_task", %node, %term, name));
                     gate.run_in(term, task).await;
                     debug!(target: ELECTION, %node, %term, task = name, "stopped a leader task");

@@ -18,11 +18,8 @@ pub async fn run(mut watch: StateWatch, node: NodeId) {
     while watch.changed().await {
         let summary = watch.state.summary();
         for (id, change, upgrade) in summary.catalog.upgrades() {
-            if previous
-                .changes
-                .get(&id)
-                .is_some_and(|before| before.stage == change.stage)
-            {
+            let before = previous.changes.get(&id);
+            if before.is_some_and(|before| before.stage == change.stage) {
                 continue;
             }
             info!(
@@ -67,12 +64,8 @@ fn log_blockers(node: NodeId, summary: &AppliedSummary, logged: &Blockers) -> Bl
         None => VariantName(&blocker.kind).to_string(),
     };
     let mut current = Blockers::new();
-    for (id, change) in summary
-        .catalog
-        .changes
-        .iter()
-        .filter(|(_, change)| !change.stage.is_final())
-    {
+    let changes = summary.catalog.changes.iter();
+    for (id, change) in changes.filter(|(_, change)| !change.stage.is_final()) {
         let report = change::report(&summary.catalog, *id, summary.time);
         let blockers: Vec<String> = report.blockers.iter().map(describe).collect();
         if logged.get(id) != Some(&blockers) {
