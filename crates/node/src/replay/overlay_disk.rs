@@ -26,6 +26,12 @@ struct Overlay {
     removed: BTreeSet<PathBuf>,
 }
 
+impl Overlay {
+    fn is_removed(&self, path: &Path) -> bool {
+        path.ancestors().any(|above| self.removed.contains(above))
+    }
+}
+
 /// The contents of a modified file, shared by all of its handles.
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
@@ -37,10 +43,6 @@ impl OverlayDisk {
             over: Arc::default(),
         }
     }
-
-    fn is_removed(over: &Overlay, path: &Path) -> bool {
-        path.ancestors().any(|above| over.removed.contains(above))
-    }
 }
 
 impl Disk for OverlayDisk {
@@ -49,7 +51,7 @@ impl Disk for OverlayDisk {
         if over.files.contains_key(path) {
             return Ok(self.handle(path, None));
         }
-        if OverlayDisk::is_removed(&over, path) {
+        if over.is_removed(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
         drop(over);
@@ -103,22 +105,18 @@ impl Disk for OverlayDisk {
         let over = self.over.lock();
         let is_created = over.directories.contains(path);
         let mut found: BTreeMap<PathBuf, bool> = BTreeMap::new();
-        if !OverlayDisk::is_removed(&over, path) {
+        if !over.is_removed(path) {
             match self.under.list(path) {
                 Ok(entries) => found.extend(entries.into_iter().map(|entry| (entry.path, entry.is_dir))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound && is_created => {}
                 Err(error) => return Err(error),
             }
         }
-        found.retain(|path, _| !OverlayDisk::is_removed(&over, path));
+        found.retain(|path, _| !over.is_removed(path));
         let within = |inner: &&PathBuf| inner.parent() == Some(path);
         found.extend(over.files.keys().filter(within).map(|file| (file.clone(), false)));
-        found.extend(
-            over.directories
-                .iter()
-                .filter(within)
-                .map(|created| (created.clone(), true)),
-        );
+        let directories = over.directories.iter().filter(within);
+        found.extend(directories.map(|created| (created.clone(), true)));
         let entries = found.into_iter().map(|(path, is_dir)| Entry { path, is_dir });
         Ok(entries.collect())
     }
@@ -128,7 +126,7 @@ impl Disk for OverlayDisk {
         if over.files.contains_key(path) || over.directories.contains(path) {
             return Ok(true);
         }
-        Ok(!OverlayDisk::is_removed(&over, path) && self.under.exists(path)?)
+        Ok(!over.is_removed(path) && self.under.exists(path)?)
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
@@ -168,7 +166,7 @@ impl OverlayDisk {
         if let Some(bytes) = over.files.get(path) {
             return Ok(bytes.clone());
         }
-        if OverlayDisk::is_removed(&over, path) {
+        if over.is_removed(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let file = self.under.open(path)?;

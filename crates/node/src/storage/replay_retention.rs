@@ -90,12 +90,11 @@ impl ReplayRetention {
     pub fn release_all(&self) -> Result<(), StorageError> {
         let before = self.0.purges.lock().pinned;
         self.hold(None)?;
-        match before {
-            // Delete the snapshot even if it is being downloaded, because the space is needed. The download must start
-            // over.
-            Some(before) => self.0.snapshot_store.drop_old(before).map_err(StorageError::from),
-            None => Ok(()),
+        if let Some(before) = before {
+            // The space is needed, so delete the snapshot even if that forces a download to start over.
+            self.0.snapshot_store.drop_old(before)?;
         }
+        Ok(())
     }
 
     fn hold(&self, pinned: Option<Index>) -> Result<(), StorageError> {

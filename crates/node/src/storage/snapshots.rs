@@ -1,7 +1,7 @@
 //! This node's snapshots. They are created from checkpoints, retained for lagging nodes, and read in chunks.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,8 +14,7 @@ use store::state::{self, View};
 use store::streams::{self, KnownDigests};
 use tracing::{info, warn};
 
-use super::checkpoint;
-use super::checkpoint::Plan;
+use super::checkpoint::{self, Plan};
 use super::error::StorageError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_RETAINED};
 
@@ -121,7 +120,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn open(disk: Arc<dyn Disk>, data: &std::path::Path, cluster: ClusterId) -> Result<SnapshotStore, Error> {
+    pub fn open(disk: Arc<dyn Disk>, data: &Path, cluster: ClusterId) -> Result<SnapshotStore, Error> {
         let snapshots = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
         let (newest, problem) = snapshots.newest()?;
         for error in problem {
@@ -226,12 +225,7 @@ impl SnapshotStore {
         Ok(header)
     }
 
-    fn write(
-        &self,
-        path: &std::path::Path,
-        header: &Header,
-        view: &dyn View,
-    ) -> Result<machine::RowSums, StorageProblem> {
+    fn write(&self, path: &Path, header: &Header, view: &dyn View) -> Result<machine::RowSums, StorageProblem> {
         let shared = &*self.0;
         if shared.disk.exists(path).map_err(failed)? {
             shared.disk.remove_file(path).map_err(failed)?;
@@ -268,14 +262,8 @@ impl SnapshotStore {
     pub fn pin(&self, pinned: Option<Index>) -> Result<(), Error> {
         let mut current = self.0.pinned.lock();
         let before = std::mem::replace(&mut *current, pinned);
-        let Some(before) = before.filter(|before| Some(*before) != pinned) else {
-            return Ok(());
-        };
-        if self.0.read.lock().contains(&before) {
-            Ok(())
-        } else {
-            self.drop_old(before)
-        }
+        let unused = before.filter(|before| Some(*before) != pinned && !self.0.read.lock().contains(before));
+        unused.map_or(Ok(()), |index| self.drop_old(index))
     }
 
     /// Deletes the snapshot at `index`, even if it is being read, unless it is one of the newest. This call blocks.

@@ -170,20 +170,16 @@ async fn log_end(
     let mut at = 0;
     while let Some(address) = addresses.get(at).cloned() {
         at += 1;
-        let attempt = async {
-            let mut source = Source::connect(context.environment, &address, hello).await?;
-            match source.log_end().await {
-                Ok(log_end) => Ok::<_, RepairError>(Ok(log_end)),
-                Err(error) => Ok(Err((error, source.leader_address().await))),
-            }
-        };
-        match attempt.await {
-            Ok(Ok(log_end)) => return Ok(log_end),
-            Ok(Err((error, leader))) => {
-                reason.push(error.to_string());
-                let further = leader.ok().filter(|leader| !addresses.contains(leader));
-                addresses.extend(further);
-            }
+        match Source::connect(context.environment, &address, hello).await {
+            Ok(mut source) => match source.log_end().await {
+                Ok(log_end) => return Ok(log_end),
+                Err(error) => {
+                    reason.push(error.to_string());
+                    let leader = source.leader_address().await.ok();
+                    let further = leader.filter(|leader| !addresses.contains(leader));
+                    addresses.extend(further);
+                }
+            },
             Err(error) => reason.push(error.to_string()),
         }
     }
