@@ -58,10 +58,7 @@ impl Archive {
         let mut environment = environment.clone();
         environment.disk = Arc::new(OverlayDisk::new(real.clone()));
         let copied = copied::read(&*environment.disk, data).map_err(|error| Error::from(error).of(Source::Copy))?;
-        let source = match copied {
-            Some(_) => Source::Copy,
-            None => Source::Node,
-        };
+        let source = if copied.is_some() { Source::Copy } else { Source::Node };
         let opened = Archive::open_as(&environment, data, copied, source);
         let mut archive = opened.map_err(|error| error.of(source))?;
         if let Some(checkpoint) = checkpoint {
@@ -110,7 +107,16 @@ impl Archive {
         let files = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
         let snapshots = headers(&*disk, &files, source, &mut warnings)?;
         let reported = copied.digests.iter().map(|reported| (reported.index, reported.digest));
-        let archive = Archive {
+        let last = opened.log.last().map(|(last, _)| last).unwrap_or_default();
+        let newest_snapshot = snapshots.keys().next_back().copied().unwrap_or_default();
+        if last.max(newest_snapshot) < copied.last {
+            return Err(Error::Incomplete {
+                log: data.join("log"),
+                last: copied.last,
+                current: last,
+            });
+        }
+        Ok(Archive {
             disk,
             identity,
             log: opened.log,
@@ -124,18 +130,7 @@ impl Archive {
             source,
             warnings,
             _lock: lock,
-        };
-        let last = archive.log.last().map(|(last, _)| last).unwrap_or_default();
-        let here = archive.witnesses.snapshots.keys().next_back().copied().max(Some(last));
-        if here.unwrap_or_default() < copied.last {
-            Err(Error::Incomplete {
-                log: data.join("log"),
-                last: copied.last,
-                current: last,
-            })
-        } else {
-            Ok(archive)
-        }
+        })
     }
 
     /// Returns the last index at which the copied node reported its digest, if it is after `applied`.
@@ -287,12 +282,8 @@ pub fn start(
     from: Option<Index>,
     to: Option<Index>,
 ) -> Result<Option<Index>, Error> {
-    let wanted = [from, to].into_iter().flatten().max();
-    if let Some(wanted) = wanted.filter(|wanted| *wanted > committed) {
-        return Err(Error::NotCommitted {
-            requested: wanted,
-            committed,
-        });
+    if let Some(requested) = from.max(to).filter(|last| *last > committed) {
+        return Err(Error::NotCommitted { requested, committed });
     }
     let Some(oldest) = starts.first().copied() else {
         return Ok(None);

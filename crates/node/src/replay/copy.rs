@@ -51,13 +51,8 @@ impl SnapshotCopy {
     ) -> Result<SnapshotCopy, Error> {
         let disk = &environment.disk;
         let snapshots = Snapshots::open(disk.clone(), &directory.join(SNAPSHOTS))?;
-        let file = match start {
-            Index(0) => None,
-            start => Some(
-                disk.create_new(&snapshots.path_unfinished(start))
-                    .map_err(failed(directory))?,
-            ),
-        };
+        let file = (start > Index(0)).then(|| disk.create_new(&snapshots.path_unfinished(start)));
+        let file = file.transpose().map_err(failed(directory))?;
         Ok(SnapshotCopy {
             environment: environment.clone(),
             directory: directory.to_owned(),

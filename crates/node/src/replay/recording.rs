@@ -245,16 +245,11 @@ impl Recording {
         if !is_first {
             RECORDING.check(bytes, path)?;
         }
-        let content = bytes.len().checked_sub(4).map(|at| bytes.split_at(at));
-        let body = match content {
-            Some((content, checksum)) if crc32c::crc32c(content).to_le_bytes() == *checksum => {
-                content.get(Format::PREFIX_BYTES..).unwrap_or_default()
-            }
-            Some(_) | None => {
-                let detail = "checksum mismatch: the file was truncated or modified";
-                return Err(RECORDING.unreadable(path, detail));
-            }
-        };
+        let (content, _) = bytes
+            .split_last_chunk::<4>()
+            .filter(|(content, checksum)| crc32c::crc32c(content).to_le_bytes() == **checksum)
+            .ok_or_else(|| RECORDING.unreadable(path, "checksum mismatch: the file was truncated or modified"))?;
+        let body = content.get(Format::PREFIX_BYTES..).unwrap_or_default();
         let recording = if is_first {
             Recording::from_bytes(body)
         } else {
@@ -263,6 +258,39 @@ impl Recording {
         let recording = recording.map_err(|error: CodecError| RECORDING.unreadable(path, error.to_string()))?;
         recording.check().map_err(|reason| RECORDING.unreadable(path, reason))?;
         Ok(recording)
+    }
+
+    /// Validates the invariants that the encoding does not enforce.
+    fn check(&self) -> Result<(), String> {
+        let mut before = self.start;
+        for entry in &self.entries {
+            let index = entry.index;
+            if index <= before {
+                return Err(format!("entry {index} is out of order after entry {before}"));
+            }
+            if entry.requests.len() != entry.outcomes.len() {
+                return Err(format!("entry {index} does not have exactly one outcome per command"));
+            }
+            before = index;
+        }
+        Ok(())
+    }
+
+    /// Verifies that the version can read every shape in the initial rows. Unreadable final rows, which a later version
+    /// may have written, are reported as differences instead.
+    fn check_shapes(&self, manifest: &Manifest) -> Result<(), String> {
+        for table in &manifest.tables {
+            let id = self.tables.get(&table.name);
+            let mut rows = self.rows.iter().filter(|row| Some(&row.table) == id);
+            let unread = |row: &RecordedRow| row.shape != table.shape && !table.converts.contains(&row.shape);
+            if let Some(row) = rows.find(|row| unread(row)) {
+                return Err(format!(
+                    "table {} contains rows of shape {}, which version {} neither writes nor converts",
+                    table.name, row.shape, manifest.version
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -277,26 +305,6 @@ impl WithCallers {
             }
         }
         recording
-    }
-}
-
-impl Recording {
-    /// Validates the invariants that the encoding does not enforce.
-    fn check(&self) -> Result<(), String> {
-        let mut before = self.start;
-        for entry in &self.entries {
-            if entry.index <= before {
-                return Err(format!("entry {} is out of order after entry {before}", entry.index));
-            }
-            if entry.requests.len() != entry.outcomes.len() {
-                return Err(format!(
-                    "entry {} does not have exactly one outcome per command",
-                    entry.index
-                ));
-            }
-            before = entry.index;
-        }
-        Ok(())
     }
 }
 
@@ -513,25 +521,6 @@ impl<'a> Trial<'a> {
 
 /// The lowest id of an application table. Lower ids belong to the state machine's internal tables.
 const FIRST_TABLE: u32 = 16;
-
-impl Recording {
-    /// Verifies that the version can read every shape in the initial rows. Unreadable final rows, which a later version
-    /// may have written, are reported as differences instead.
-    fn check_shapes(&self, manifest: &Manifest) -> Result<(), String> {
-        for table in &manifest.tables {
-            let id = self.tables.get(&table.name);
-            let mut rows = self.rows.iter().filter(|row| Some(&row.table) == id);
-            let unread = |row: &RecordedRow| row.shape != table.shape && !table.converts.contains(&row.shape);
-            if let Some(row) = rows.find(|row| unread(row)) {
-                return Err(format!(
-                    "table {} contains rows of shape {}, which version {} neither writes nor converts",
-                    table.name, row.shape, manifest.version
-                ));
-            }
-        }
-        Ok(())
-    }
-}
 
 fn state_of(rows: &[RecordedRow]) -> Result<State, Error> {
     let backend = MemoryBackend::default();

@@ -73,18 +73,11 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
     rules.extend(removed.map(|(name, removed)| of_itself(name, describe(removed))));
     let is_gone = |name: &&String| !after.applications.contains_key(*name);
     let purged = before.removed.keys().filter(is_gone);
-    rules.extend(purged.map(|name| {
-        of_itself(
-            name,
-            "purged: its rows, events and consumers are permanently deleted".into(),
-        )
-    }));
-    if before.cluster.level != after.cluster.level {
-        let what = format!(
-            "the cluster's level: {} → {}",
-            before.cluster.level, after.cluster.level
-        );
-        rules.push(of_itself("", what));
+    let description = "purged: its rows, events and consumers are permanently deleted";
+    rules.extend(purged.map(|name| of_itself(name, description.to_owned())));
+    let (from, to) = (before.cluster.level, after.cluster.level);
+    if from != to {
+        rules.push(of_itself("", format!("the cluster's level: {from} → {to}")));
     }
     rules
 }
