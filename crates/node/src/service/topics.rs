@@ -22,11 +22,8 @@ impl Topics for Handle {
 
     fn extent(&self, stream: &str) -> Range<Offset> {
         let compacted = || {
-            self.state()
-                .1
-                .extents
-                .get(stream)
-                .map(|extent| extent.start..extent.end)
+            let (_, state) = self.state();
+            state.extents.get(stream).map(|extent| extent.start..extent.end)
         };
         self.streams.extent(stream).or_else(compacted).unwrap_or_default()
     }

@@ -149,14 +149,10 @@ impl Lifecycle {
         let repair = Repair::Rebuild {
             reason: reason.to_owned(),
         };
-        match self.update_metadata(|metadata| metadata.repair = Some(repair)) {
-            Ok(()) => self.end(ExitReason::Restart(format!(
-                "its data is damaged and must be rebuilt: {reason}"
-            ))),
-            Err(error) => self.end(ExitReason::Stop(format!(
-                "{reason}; recording the rebuild also failed: {error}"
-            ))),
-        }
+        self.end(match self.update_metadata(|metadata| metadata.repair = Some(repair)) {
+            Ok(()) => ExitReason::Restart(format!("its data is damaged and must be rebuilt: {reason}")),
+            Err(error) => ExitReason::Stop(format!("{reason}; recording the rebuild also failed: {error}")),
+        });
     }
 
     /// Reports that the node has diverged from the others. Deletes its snapshots, which cannot be trusted either, and
@@ -192,12 +188,11 @@ impl Lifecycle {
     /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
         info!(%index, "received a snapshot; restarting to install it");
-        match self.update_metadata(|metadata| metadata.repair = Some(Repair::Install)) {
-            Ok(()) => self.end(ExitReason::Restart(format!(
-                "a snapshot at entry {index} must be installed"
-            ))),
-            Err(error) => self.end(ExitReason::Stop(error.to_string())),
-        }
+        let recorded = self.update_metadata(|metadata| metadata.repair = Some(Repair::Install));
+        self.end(match recorded {
+            Ok(()) => ExitReason::Restart(format!("a snapshot at entry {index} must be installed")),
+            Err(error) => ExitReason::Stop(error.to_string()),
+        });
     }
 
     /// Stops the node because it was removed from the cluster.
@@ -210,12 +205,12 @@ impl Lifecycle {
     pub fn broken(&self, reason: String) {
         // Space may have been freed since the write failed, so also consider the previous reading.
         let before = self.0.free.load(Ordering::Relaxed);
-        match before.min(self.free_bytes()) {
-            free if free < DISK_START_BYTES_MIN => self.end(ExitReason::Restart(format!(
-                "the disk is full ({free} bytes are free): {reason}"
-            ))),
-            _ => self.end(ExitReason::Stop(reason)),
-        }
+        let free = before.min(self.free_bytes());
+        self.end(if free < DISK_START_BYTES_MIN {
+            ExitReason::Restart(format!("the disk is full ({free} bytes are free): {reason}"))
+        } else {
+            ExitReason::Stop(reason)
+        });
     }
 
     fn end(&self, exit_reason: ExitReason) {
@@ -277,17 +272,14 @@ pub fn report_log_damage(data: &Path, reason: &str) -> String {
 /// # Errors
 /// Fails if the node is running, if `data` is not a data directory, or on an I/O error.
 pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), RebuildError> {
-    let text = |error| RebuildError::Lock(data.to_owned(), error);
-    let identity =
-        store::format::identity::read(&**disk, data).map_err(|error| RebuildError::Unusable(unusable(&error)))?;
-    let Some(identity) = identity else {
-        return Err(RebuildError::NotDataDirectory(data.to_owned()));
-    };
+    let unreadable = |error: store::format::Error| RebuildError::Unusable(unusable(&error));
+    let identity = store::format::identity::read(&**disk, data).map_err(unreadable)?;
+    let identity = identity.ok_or_else(|| RebuildError::NotDataDirectory(data.to_owned()))?;
     let _lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => RebuildError::InUse(data.to_owned()),
-        _ => text(error),
+        _ => RebuildError::Lock(data.to_owned(), error),
     })?;
-    let mut metadata = metadata::read(&**disk, data).map_err(|error| RebuildError::Unusable(unusable(&error)))?;
+    let mut metadata = metadata::read(&**disk, data).map_err(unreadable)?;
     if !knows_others(&metadata, identity.node) {
         return Err(RebuildError::NoOtherMember(data.to_owned()));
     }
