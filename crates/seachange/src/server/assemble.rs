@@ -184,13 +184,8 @@ pub async fn assemble(
         advertised_kafka.clone(),
     ];
     let node_config = node_config(config, addresses, &registry, binary.level_max);
-    let node = Node::start(
-        node_config,
-        environment.clone(),
-        move |directory| state(directory),
-        peer,
-    )
-    .await?;
+    let open_state = move |directory: &Path| state(directory);
+    let node = Node::start(node_config, environment.clone(), open_state, peer).await?;
     let meter = registry.meter();
     let (linked, program_check) = (linked(&registry), program_check(registry.clone()));
     let check = move |module: &[u8]| {

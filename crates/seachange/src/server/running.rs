@@ -204,12 +204,8 @@ impl Running {
     async fn restart(&self) -> Result<Assembled, Error> {
         let mut tries = 1;
         loop {
-            let (environment, binary, state) = (
-                self.environment.clone(),
-                self.binary.clone(),
-                self.dependencies.state.clone(),
-            );
-            match assemble(&self.config, environment, binary, state).await {
+            let state = self.dependencies.state.clone();
+            match assemble(&self.config, self.environment.clone(), self.binary.clone(), state).await {
                 Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
                     warn!(%error, "cannot restart this node yet");
                     tries += 1;
