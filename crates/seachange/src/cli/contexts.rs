@@ -55,10 +55,7 @@ impl Contexts {
     /// # Errors
     /// The file cannot be read or parsed.
     pub fn load() -> Result<Contexts, CliError> {
-        match path() {
-            Some(path) => Contexts::load_from(&path),
-            None => Ok(Contexts::default()),
-        }
+        path().map_or_else(|| Ok(Contexts::default()), |path| Contexts::load_from(&path))
     }
 
     fn load_from(path: &Path) -> Result<Contexts, CliError> {
@@ -153,10 +150,8 @@ pub fn chosen(words: &[OsString]) -> Result<Option<Context>, CliError> {
         return Ok(None);
     }
     let all = Contexts::load()?;
-    match named.as_ref().or(all.current.as_ref()) {
-        Some(name) => all.named(name).cloned().map(Some),
-        None => Ok(None),
-    }
+    let name = named.as_ref().or(all.current.as_ref());
+    name.map(|name| all.named(name).cloned()).transpose()
 }
 
 /// Returns the value of `flag` in the raw arguments, if it is present.

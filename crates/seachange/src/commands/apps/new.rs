@@ -69,8 +69,7 @@ impl Arguments {
                 CliError::failed(what, "Omit --sdk to use the bundled sources.")
             })?,
             None => {
-                let sources = sdk_sources::files()?;
-                write(&directory.join(SDK_DIRECTORY), &sources)?;
+                write(&directory.join(SDK_DIRECTORY), &sdk_sources::files()?)?;
                 PathBuf::from(SDK_DIRECTORY)
             }
         };

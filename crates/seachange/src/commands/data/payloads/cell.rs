@@ -95,15 +95,11 @@ impl Kinds {
         {
             return Some(truth.to_string());
         }
-        if is_untyped || self.integer || self.number {
-            let number = if self.number && !self.integer {
-                number(cell)
-            } else {
-                number(cell).map(strip_zero_fraction)
-            };
-            if let Some(number) = number {
-                return Some(number.to_owned());
-            }
+        if (is_untyped || self.integer || self.number)
+            && let Some(number) = number(cell)
+        {
+            let is_float = self.number && !self.integer;
+            return Some(if is_float { number } else { strip_zero_fraction(number) }.to_owned());
         }
         if self.nested && json::parse(cell).is_ok() {
             return Some(cell.to_owned());

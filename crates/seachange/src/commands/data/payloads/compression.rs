@@ -80,14 +80,9 @@ fn reject_unsupported(head: &[u8]) -> Result<(), Unreadable> {
 /// reader of the whole file.
 fn peek_magic(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
     let mut head = Vec::new();
-    let magics = UNSUPPORTED.iter().map(|(begin, ..)| *begin).chain([GZIP, ZSTD]);
-    let magics: Vec<&[u8]> = magics.collect();
-    while magics
-        .iter()
-        .any(|begin| begin.len() > head.len() && begin.starts_with(&head))
-    {
-        let read = file.by_ref().take(1).read_to_end(&mut head)?;
-        if read == 0 {
+    let magics = || UNSUPPORTED.iter().map(|(begin, ..)| *begin).chain([GZIP, ZSTD]);
+    while magics().any(|begin| begin.len() > head.len() && begin.starts_with(&head)) {
+        if file.by_ref().take(1).read_to_end(&mut head)? == 0 {
             break;
         }
     }

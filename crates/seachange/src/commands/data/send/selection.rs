@@ -108,10 +108,8 @@ impl FromStr for Selection {
             Some((from, to))
         };
         let ranges: Option<Vec<_>> = text.split(',').map(range).collect();
-        match ranges {
-            Some(ranges) => Ok(Selection::merged(ranges, 0)),
-            None => Err("expected line numbers and ranges, counted from 1, such as 3-5,7,9-".to_owned()),
-        }
+        let ranges = ranges.ok_or("expected line numbers and ranges, counted from 1, such as 3-5,7,9-")?;
+        Ok(Selection::merged(ranges, 0))
     }
 }
 

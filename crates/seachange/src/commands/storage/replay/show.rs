@@ -225,19 +225,15 @@ impl Printer {
             output::grouped(tally.failed),
             output::grouped(per_second as u64)
         ))?;
-        if let Some(Failed {
-            index,
-            position,
-            application,
-            command,
-            failure,
-        }) = &tally.first_failed
-        {
+        if let Some(first) = &tally.first_failed {
             output::line(format!(
-                "first failure: entry {}, command {position}, {command} of {application}: {}: {}",
-                output::grouped(index.0),
-                failure.code().name(),
-                failure.message()
+                "first failure: entry {}, command {}, {} of {}: {}: {}",
+                output::grouped(first.index.0),
+                first.position,
+                first.command,
+                first.application,
+                first.failure.code().name(),
+                first.failure.message()
             ))?;
         }
         let proven = match (tally.equal, tally.unequal_count) {
