@@ -49,7 +49,8 @@ pub(super) fn problems(
             .into_iter()
             .map(|(cause, code)| HealthFinding::new(code, cause)),
     );
-    if observations.forwarding_fails {
+    let is_explained = |finding: &HealthFinding| finding.code == HealthCode::SuccessorUnavailable;
+    if observations.forwarding_fails && !findings.iter().any(is_explained) {
         let cause = "requests that this cluster forwards to its successor fail";
         findings.push(HealthFinding::new(HealthCode::ForwardingFailed, cause));
     }
