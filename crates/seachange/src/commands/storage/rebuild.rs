@@ -37,6 +37,10 @@ impl Arguments {
             "the node in {} will rebuild its data from the other members at its next start",
             self.data.display()
         );
-        output::json_or_line(self.json, &json!({"data": self.data.display().to_string(), "rebuild": true}), text)
+        output::json_or_line(
+            self.json,
+            &json!({"data": self.data.display().to_string(), "rebuild": true}),
+            text,
+        )
     }
 }
