@@ -227,6 +227,10 @@ mod tests {
 
     #[test]
     fn new_crate_requires_allow_list_entry() {
-        assert!(problems("attic", "")[0].contains("not in the allow-list"));
+        let found = problems("attic", "");
+        assert!(
+            found[0].contains("attic") && found[0].contains("xtask/src/arrows/crates.rs"),
+            "{found:?}"
+        );
     }
 }

@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(problems(exempt, "A_MAX; held_max").len(), 0);
         let found = problems(exempt, "A_MAX; B_MAX; held_max");
         assert!(
-            found.len() == 1 && found[0].contains("remove the exemption"),
+            found.len() == 1 && found[0].starts_with(PATH) && found[0].contains("B_MAX"),
             "{found:?}"
         );
         assert!(Limits::new("[\"a\"]\nB_MAX = \"\"\n").is_err());

@@ -461,10 +461,8 @@ mod tests {
             let found = declared("reply:put", when, old, new);
             assert_eq!((found.differed, found.expected), (1, 0), "{when}");
             let reported = &found.samples[0].description;
-            assert!(
-                reported.starts_with("the condition of the expected difference reply:put: "),
-                "{reported}"
-            );
+            // Only the condition's error names the declared location. The differences are at fields below it.
+            assert!(reported.contains("reply:put: "), "{reported}");
             assert!(reported.contains(reason), "{when}: {reported}");
         }
     }

@@ -464,6 +464,9 @@ async fn replay_rejects_truncated_log() {
     for file in files(&log).into_keys() {
         std::fs::remove_file(file).expect("it can be removed");
     }
-    let text = open(&world, "a").err().expect("it is refused").to_string();
-    assert!(text.contains("entry 0") && text.contains("end of the log"), "{text}");
+    let error = open(&world, "a").err().expect("it is refused");
+    assert!(
+        matches!(&error, Error::Damaged { what, .. } if what.contains("entry 0") && what.contains("checkpoint")),
+        "{error}"
+    );
 }

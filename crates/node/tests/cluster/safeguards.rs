@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::{
-    Body, Catalog, ChangeId, ChangeStep, Code, Decision, Manifest, PlanApplication, PlanWithSafeguards, RehearsalPlan,
-    Role, Safeguards, Shape, Stage, Step, TimeMs, change,
+    BlockerKind, Body, Catalog, ChangeId, ChangeStep, Code, Decision, Manifest, PlanApplication, PlanWithSafeguards,
+    RehearsalPlan, Role, Safeguards, Shape, Stage, Step, TimeMs, Version, change,
 };
 
 use crate::world::{Member, SkewedClock, World, manifest};
@@ -61,16 +61,16 @@ async fn unconfirmed_change_reverts_on_idle_cluster() {
     }
 }
 
-/// Waits until the change has a blocker whose message contains `by`, and returns that message.
-async fn blocked(world: &World, member: &Member, change: ChangeId, by: &str) -> String {
+/// Waits until the change has a blocker whose message contains `by`, and returns its kind.
+async fn blocked(world: &World, member: &Member, change: ChangeId, by: &str) -> BlockerKind {
     let blocker = |catalog: &Catalog| {
         let blockers = change::report(catalog, change, TimeMs(0)).blockers.into_iter();
         blockers
-            .map(|blocker| blocker.kind.to_string())
-            .find(|what| what.contains(by))
+            .map(|blocker| blocker.kind)
+            .find(|kind| kind.to_string().contains(by))
     };
     world.until(member, by, |_, catalog| blocker(catalog).is_some()).await;
-    blocker(&member.cluster.catalog()).unwrap_or_default()
+    blocker(&member.cluster.catalog()).expect("the change is still blocked")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +101,16 @@ async fn panicking_version_is_blocked_before_switch() {
         .await;
     assert_eq!(world.add(&all, 666).await, "666");
     let blocker = blocked(&world, &a, change, "could not be rehearsed on this node: a panic: ").await;
-    assert!(blocker.contains("cannot run version 2"), "{blocker}");
+    assert!(
+        matches!(
+            blocker,
+            BlockerKind::NodeFailure {
+                version: Version(2),
+                ..
+            }
+        ),
+        "{blocker:?}"
+    );
     assert_eq!(world.add(&all, 1).await, "667");
     world.agree(&all).await;
     let abort = ChangeStep {

@@ -134,6 +134,8 @@ fn file_under(directory: &Path) -> PathBuf {
 async fn foreign_data_directory_is_rejected() {
     let mut one = with_files().await;
     let mut other = with_files().await;
+    let one_id = one.statuses().await.remove(0).unwrap().cluster;
+    let other_id = other.statuses().await.remove(0).unwrap().cluster;
     one.stop_node(0).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
 
@@ -162,7 +164,8 @@ async fn foreign_data_directory_is_rejected() {
         let provided = serve(&mixed, &[]);
         assert_eq!(provided.code, 1, "{part}: {provided:?}");
         assert!(
-            provided.err.contains("files were copied between nodes"),
+            provided.err.contains(&format!("of cluster {one_id}"))
+                && provided.err.contains(&format!("of cluster {other_id}")),
             "{part}: {provided:?}"
         );
     }

@@ -53,12 +53,11 @@ async fn peer_port_accepts_only_matching_node_certificates() {
     );
     assert!(error.contains("rejected the caller's certificate"), "{error}");
     let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
-    assert!(
-        log.contains("seachange cert create-node")
-            && log.contains("--peer-names")
-            && log.contains("give each node a separate certificate"),
-        "{log}"
-    );
+    assert!(log.contains("--peer-names"), "{log}");
+    // The log may escape the quotation marks around the caller's name.
+    let unescaped = log.replace('\\', "");
+    let advises_caller = |line: &str| line.contains("\"d\"") && line.contains("seachange cert create-node");
+    assert!(unescaped.lines().any(advises_caller), "{log}");
     assert_eq!(cluster.statuses().await[0].as_ref().unwrap().members.len(), 1);
 }
 

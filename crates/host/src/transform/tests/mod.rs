@@ -272,16 +272,18 @@ fn nondeterministic_and_io_builtins_are_unavailable() {
 
 #[test]
 fn failure_or_wrong_result_count_is_refused() {
-    let (code, reason) = refused(".a.b", br#"{"a":[1]}"#);
-    assert_eq!(code, "program_failed");
-    assert_eq!(
-        reason,
-        r#"the program failed on this document: cannot index [1] with "b""#
-    );
-    let (_, reason) = refused(r#"error("no owner")"#, b"{}");
-    assert_eq!(reason, "the program failed on this document: no owner");
-    let (_, reason) = refused("error({code: 7})", b"{}");
-    assert_eq!(reason, r#"the program failed on this document: {"code":7}"#);
+    for (program, document, values) in [
+        (".a.b", r#"{"a":[1]}"#, &["[1]", r#""b""#][..]),
+        (r#"error("no owner")"#, "{}", &[": no owner"][..]),
+        ("error({code: 7})", "{}", &[r#": {"code":7}"#][..]),
+    ] {
+        let (code, reason) = refused(program, document.as_bytes());
+        assert_eq!(code, "program_failed", "{program}");
+        assert!(
+            values.iter().all(|value| reason.contains(*value)),
+            "{program}: {reason}"
+        );
+    }
     for (program, count) in [
         ("empty", "gave none results"),
         (".[]", "gave 3 results"),

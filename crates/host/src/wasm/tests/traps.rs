@@ -1,6 +1,7 @@
 //! Traps and other aborted calls.
 
-use machine::{CallError, CallOutcome, FailureCode, Misuse, Stop, Trap, limits};
+use machine::apply::failure::{HostArgument, InvalidHostCall};
+use machine::{CallError, CallOutcome, Cause, Failure, FailureCode, Misuse, Stop, Trap, limits};
 
 use super::{OUTPUT_ADDRESS, Ready, apply, done, guest, guest_with, run};
 use crate::testing::Memory;
@@ -20,6 +21,17 @@ fn misuse(body: &str) -> (FailureCode, String) {
         Trap::Misuse(Misuse::Failed(failure)) => (failure.code(), failure.to_string()),
         other => panic!("{body}: {other:?}"),
     }
+}
+
+/// Returns the invalid host call that caused `outcome`.
+fn invalid_call(outcome: &CallOutcome) -> InvalidHostCall {
+    if let CallOutcome::Trapped(Trap::Misuse(Misuse::Failed(Failure::Structured(cause)))) = outcome
+        && let Cause::InvalidHostCall { done } = **cause
+    {
+        assert_eq!(cause.code(), FailureCode::Misuse);
+        return done;
+    }
+    panic!("not an invalid host call: {outcome:?}")
 }
 
 #[test]
@@ -212,30 +224,29 @@ fn out_of_bounds_input_pointer_is_misuse() {
     for (call, what) in [
         (
             "(call $delete (i32.const -1) (i32.const 1) (i32.const 0) (i32.const 1))",
-            "the table",
+            HostArgument::Table,
         ),
         (
             "(call $delete (i32.const 0) (i32.const 1) (i32.const 131072) (i32.const 1))",
-            "the key",
+            HostArgument::Key,
         ),
         (
             "(call $delete (i32.const 0) (i32.const 1) (i32.const 131072) (i32.const 0x1000000))",
-            "the key",
+            HostArgument::Key,
         ),
         (
             "(call $emit (i32.const 1) (i32.const 1) (i32.const 0) (i32.const -2) (i32.const 0) (i32.const 0))",
-            "the event's key",
+            HostArgument::EventKey,
         ),
         (
             "(call $put (i32.const 0) (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 131071) (i32.const 2))",
-            "the document",
+            HostArgument::Document,
         ),
     ] {
-        let (code, detail) = misuse(&format!("{call} {done}"));
-        assert_eq!(code, FailureCode::Misuse);
+        let invalid = invalid_call(&run(&format!("{call} {done}"), b"", &mut Memory::default()));
         assert!(
-            detail.contains(what) && detail.contains("outside its memory of 131072 bytes"),
-            "{detail}"
+            matches!(invalid, InvalidHostCall::OutOfBounds { argument, memory: 131_072, .. } if argument == what),
+            "{call}: {invalid:?}"
         );
     }
     let at_the_edge = "(call $delete (i32.const 0) (i32.const 1) (i32.const 131072) (i32.const 0))";
@@ -251,28 +262,29 @@ fn out_of_bounds_output_pointer_is_misuse() {
     for (call, what) in [
         (
             "(call $get (i32.const 0) (i32.const 1) (i32.const 1029) (i32.const 1) (i32.const 131071) (i32.const 2))",
-            "the place for the document",
+            HostArgument::DocumentBuffer,
         ),
         (
             "(call $scan (i32.const 0) (i32.const 1) (i32.const 0) (i32.const 0) (i32.const 0) (i32.const -1) (i32.const 9) \
              (i32.const 0) (i32.const 131050) (i32.const -1))",
-            "the place for the rows",
+            HostArgument::RowsBuffer,
         ),
     ] {
-        match run(&format!("(drop {call}) (call $done (i32.const 0))"), b"a", &mut memory) {
-            CallOutcome::Trapped(Trap::Misuse(Misuse::Failed(failure))) => {
-                assert!(failure.to_string().contains(what), "{failure}");
-            }
-            other => panic!("{call}: {other:?}"),
-        }
+        let outcome = run(&format!("(drop {call}) (call $done (i32.const 0))"), b"a", &mut memory);
+        let invalid = invalid_call(&outcome);
+        assert!(
+            matches!(invalid, InvalidHostCall::OutOfBounds { argument, .. } if argument == what),
+            "{call}: {invalid:?}"
+        );
     }
 }
 
 #[test]
 fn non_utf8_name_is_misuse() {
-    let (_, detail) =
-        misuse("(call $delete (i32.const 12) (i32.const 1) (i32.const 0) (i32.const 1)) (call $done (i32.const 0))");
-    assert!(detail.contains("the table that it gave is not UTF-8"), "{detail}");
+    let body = "(call $delete (i32.const 12) (i32.const 1) (i32.const 0) (i32.const 1)) (call $done (i32.const 0))";
+    let invalid = invalid_call(&run(body, b"", &mut Memory::default()));
+    let argument = HostArgument::Table;
+    assert_eq!(invalid, InvalidHostCall::NotUtf8 { argument });
 }
 
 #[test]

@@ -65,8 +65,9 @@ fn full_disk_causes_restart_even_if_freed() {
         (DISK_START_BYTES_MIN - 1, u64::MAX),
     ] {
         let exit_reason = exit_reason(before, now);
+        let free = before.min(now).to_string();
         assert!(
-            matches!(&exit_reason, Some(ExitReason::Restart(reason)) if reason.contains("disk is full")),
+            matches!(&exit_reason, Some(ExitReason::Restart(reason)) if reason.contains(&free)),
             "{exit_reason:?}"
         );
     }

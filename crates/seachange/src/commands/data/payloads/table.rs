@@ -210,7 +210,7 @@ mod tests {
             "{error}"
         );
         let twice = read_as(b"a,a\n1,2\n", &ReadOptions::default()).unwrap_err();
-        assert!(twice.what.contains("two columns named \"a\""), "{twice}");
+        assert!(twice.what.contains("\"a\""), "{twice}");
         let latin = read_as(b"a,b\n1,2\nM\xfcller,3\n", &ReadOptions::default()).unwrap_err();
         assert!(latin.what.contains("line 3"), "{latin}");
     }

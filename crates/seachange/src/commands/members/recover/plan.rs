@@ -217,7 +217,9 @@ mod tests {
     fn unnecessary_or_incomplete_plan_is_rejected() {
         let one = || survivor(1, (100, 4), 3);
         let refused = |survivors: &[Survivor], destroyed: &[&str]| plan(survivors, destroyed).unwrap_err();
-        assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters has survived"));
+        let majority = [one(), survivor(2, (100, 4), 3)];
+        let unnecessary = Plan::of(&majority, &["n3".to_owned()], String::new()).unwrap_err();
+        assert!(unnecessary.remedy.contains("seachange members remove"), "{unnecessary}");
         assert!(refused(&[one()], &["n3"]).contains("n2 (node 2)"));
         assert!(refused(&[one()], &["n1", "n2", "n3"]).contains("cannot be both destroyed and a survivor"));
         assert!(refused(&[one()], &["x"]).contains("\"x\""));
