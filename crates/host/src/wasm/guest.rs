@@ -53,6 +53,7 @@ impl ResourceLimiter for Guest {
 }
 
 /// Returns the range of guest memory at `pointer` and `length`.
+#[inline]
 pub(super) fn slice(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<&[u8], Misuse> {
     let end = (pointer as usize).checked_add(length as usize);
     end.and_then(|end| memory.get(pointer as usize..end))
@@ -60,6 +61,7 @@ pub(super) fn slice(memory: &[u8], pointer: u32, length: u32, what: HostArgument
 }
 
 /// Returns a mutable range of guest memory.
+#[inline]
 pub(super) fn slice_mut(
     memory: &mut [u8],
     pointer: u32,
@@ -73,6 +75,7 @@ pub(super) fn slice_mut(
 }
 
 /// Returns the UTF-8 name at `pointer` and `length`.
+#[inline]
 pub(super) fn name(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<&str, Misuse> {
     let bytes = slice(memory, pointer, length, what)?;
     std::str::from_utf8(bytes).map_err(|_| misdeed(InvalidHostCall::NotUtf8 { argument: what }))

@@ -129,6 +129,7 @@ fn bind_time_index_random(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 }
 
 /// Runs a host function on the guest's memory and the lent context, and charges its fuel.
+#[inline]
 fn serve<R>(
     mut host: Host<'_>,
     function: impl FnOnce(&mut [u8], &mut dyn Context) -> Result<(R, Charge), Misuse>,
@@ -182,6 +183,7 @@ fn write_rows(memory: &mut [u8], pairs: &[Pair], out: u32, capacity: usize) -> R
     })
 }
 
+#[inline]
 fn optional(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<Option<&[u8]>, Misuse> {
     if length == NONE {
         return Ok(None);

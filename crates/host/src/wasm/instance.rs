@@ -236,6 +236,7 @@ impl Sandbox {
             .map_err(CallAbort::engine)
     }
 
+    #[inline]
     fn remaining_fuel(&mut self) -> Result<i64, CallAbort> {
         match self.handles.budget.get(&mut self.store) {
             Val::I64(left) => Ok(left),
@@ -247,6 +248,7 @@ impl Sandbox {
 
     /// Calls a guest function with the full depth budget and the remaining fuel. Returns its result and the fuel that
     /// remains afterwards.
+    #[inline]
     fn enter<P: WasmParams, R: WasmResults>(
         &mut self,
         function: &TypedFunc<P, R>,

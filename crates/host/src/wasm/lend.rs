@@ -21,6 +21,7 @@ thread_local! {
 }
 
 /// Runs `call`. While it runs, [`borrow`] on this thread yields `context`.
+#[inline]
 pub(super) fn lend<R>(context: &mut dyn Context, call: impl FnOnce() -> R) -> R {
     // SAFETY: The transmute changes only the lifetime. The pointer is stored in this thread's slot, which only this
     // module can access. `_restore` removes it before this function returns or unwinds, and until then the exclusive
@@ -33,6 +34,7 @@ pub(super) fn lend<R>(context: &mut dyn Context, call: impl FnOnce() -> R) -> R 
 
 /// Runs `use_it` with the context that is lent on this thread. Returns `None` if no context is lent, or if it is
 /// already borrowed.
+#[inline]
 pub(super) fn borrow<R>(use_it: impl FnOnce(&mut dyn Context) -> R) -> Option<R> {
     let mut lent = SLOT.take()?;
     let _restore = Restore(Some(lent));
