@@ -105,7 +105,7 @@ impl Instance {
             .map_err(|ending| failed("buffer", ending))?;
         if pointer as usize + SELF_TEST_BUFFER_BYTES as usize > sandbox.handles.memory.data_size(&sandbox.store) {
             return Err(PrepareError::SelfTest(
-                "buffer gave a place outside the module's memory: give a pointer to as many bytes as asked for".into(),
+                "`buffer` returned a range outside the module's memory: return a pointer to the requested size".into(),
             ));
         }
         Ok(())
