@@ -3,8 +3,33 @@
 use crate::command::context::Tables;
 use crate::{ApplicationVersion, Catalog, ClusterId, Migration, MigrationTable, PlanMigration, limits};
 
-/// Validates a plan. The error is a human-readable reason.
+/// Validates the plan of a migration that reads feeds, or of an import. The error is a human-readable reason.
 pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), String> {
+    check_plan(catalog, plan, false, check_target)
+}
+
+/// Validates a verified migration's plan, except for its target tables, which depend on the mapping.
+pub(super) fn check_source(catalog: &Catalog, plan: &PlanMigration, overwrite: bool) -> Result<(), String> {
+    if plan.since.is_none() && !overwrite && is_predecessor(catalog, plan) {
+        return Err(
+            "this cluster has taken over from the source cluster, so the source's data is older than the data \
+                    here: to replace newer rows with it anyway, pass --overwrite"
+                .to_owned(),
+        );
+    }
+    check_plan(catalog, plan, overwrite, |_, _, _, _| Ok(()))
+}
+
+fn is_predecessor(catalog: &Catalog, plan: &PlanMigration) -> bool {
+    catalog.serves() && catalog.cluster.service.predecessors.contains(&plan.cluster)
+}
+
+fn check_plan(
+    catalog: &Catalog,
+    plan: &PlanMigration,
+    overwrite: bool,
+    check_target: fn(&Catalog, &PlanMigration, &ApplicationVersion, usize) -> Result<(), String>,
+) -> Result<(), String> {
     let PlanMigration {
         application,
         from,
@@ -17,7 +42,7 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
     if *cluster == catalog.cluster.id {
         return Err("the source is this cluster itself: specify the addresses of the other cluster".to_owned());
     }
-    if plan.follow && catalog.serves() && catalog.cluster.service.predecessors.contains(cluster) {
+    if plan.follow && !overwrite && is_predecessor(catalog, plan) {
         return Err(
             "this cluster has taken over from the source cluster, so the source's data is older than the data here"
                 .to_owned(),
@@ -51,7 +76,10 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         return Err("the rate must be at least 1 row per second; to stop temporarily, pause the migration".to_owned());
     }
     let mut positions = 0..tables.len();
-    positions.try_for_each(|position| check_table(catalog, plan, version, position))
+    positions.try_for_each(|position| {
+        check_table(catalog, plan, version, position)?;
+        check_target(catalog, plan, version, position)
+    })
 }
 
 fn check_table(
@@ -83,6 +111,17 @@ fn check_table(
             format!("rows cannot be imported with command {command}, because it is internal. Use a public command")
         })?;
     }
+    Ok(())
+}
+
+fn check_target(
+    catalog: &Catalog,
+    plan: &PlanMigration,
+    version: &ApplicationVersion,
+    position: usize,
+) -> Result<(), String> {
+    let (application, tables) = (&plan.application, &plan.tables);
+    let MigrationTable { from, to, command, .. } = &tables[position];
     if command.is_empty() && version.manifest.table(to).is_none() {
         return Err(format!(
             "{application} version {} has no table {to:?} to receive the rows of table {from:?}",
@@ -92,8 +131,17 @@ fn check_table(
     if tables[..position].iter().any(|other| other.to == *to) {
         return Err(format!("two source tables have the same target table {to:?}"));
     }
-    let fills = |(_, _, other): &(_, _, &Migration)| {
-        other.plan.application == *application && other.plan.tables.iter().any(|other| other.to == *to)
+    check_unfilled(catalog, application, to)
+}
+
+/// Checks that no running migration writes to the table `to`.
+pub(super) fn check_unfilled(catalog: &Catalog, application: &str, to: &str) -> Result<(), String> {
+    let fills = |(id, _, other): &(_, _, &Migration)| {
+        let is_mapped = catalog
+            .replications
+            .get(id)
+            .is_some_and(|it| it.targets.contains_key(to));
+        other.plan.application == application && (is_mapped || other.plan.tables.iter().any(|other| other.to == to))
     };
     if let Some((id, ..)) = catalog.migrations().find(fills) {
         return Err(format!(

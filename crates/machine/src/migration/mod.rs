@@ -6,9 +6,14 @@
 mod check;
 pub(crate) mod cutover;
 mod events;
-pub(crate) mod model;
+pub mod journal;
+mod mapping;
+pub mod model;
+pub mod registry;
+mod replication;
 mod rows;
 pub(crate) mod takeover;
+pub mod topics;
 
 use crate::change::lifecycle;
 use crate::{
@@ -24,6 +29,11 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
     if let Err(reason) = check::check(catalog, &plan) {
         return refused("migration_invalid", reason);
     }
+    Decision::Planned(begin(catalog, at, plan))
+}
+
+/// Creates the change for a valid plan.
+fn begin(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigration) -> ChangeId {
     let what = ChangeEventKind::MigrationPlanned {
         application: plan.application.clone(),
         cluster: plan.cluster,
@@ -37,7 +47,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
     };
     let id = lifecycle::begin(catalog, at, Subject::Migration(migration), what, "");
     settle(catalog, id, at);
-    Decision::Planned(id)
+    id
 }
 
 /// Updates a running migration, or rejects the request.
@@ -59,9 +69,8 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
     let continues = skip || paused == Some(false);
     migration.paused = paused.unwrap_or(migration.paused && !skip);
     migration.plan.rate = rate.unwrap_or(migration.plan.rate);
-    for one in migration.tables.iter_mut().filter(|_| continues) {
-        let stuck = one.stuck.take();
-        one.skip = stuck.filter(|_| skip).map(|row| row.key).or(one.skip.take());
+    if continues {
+        catalog.retry_stuck_rows(request.change, skip);
     }
     Decision::Done { index }
 }
@@ -137,6 +146,28 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
 }
 
 impl Catalog {
+    /// Unblocks a migration, so that its stuck rows are retried, or skipped if `skip` is set.
+    fn retry_stuck_rows(&mut self, id: ChangeId, skip: bool) {
+        let is_verified = self.replications.contains_key(&id);
+        let tables = self.migration_mut(id).into_iter().flat_map(|it| &mut it.tables);
+        let mut rows = Vec::new();
+        for (position, table) in tables.enumerate() {
+            match table.stuck.take() {
+                Some(row) if is_verified => rows.push((position, row.key)),
+                Some(row) if skip => table.skip = Some(row.key),
+                Some(_) | None => {}
+            }
+        }
+        // Several rows of one source entry may have to be skipped, so a verified migration has a set of them.
+        for (position, key) in rows {
+            match self.replications.get_mut(&id) {
+                Some(state) if skip => drop(state.skips.insert((position as u64, key))),
+                Some(state) => state.sources[position].retried += 1,
+                None => {}
+            }
+        }
+    }
+
     fn running_migration(&self, id: ChangeId) -> Option<&Migration> {
         let (.., migration) = self.migrations().find(|(running, ..)| *running == id)?;
         Some(migration)

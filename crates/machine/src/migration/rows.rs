@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The command name that a table's feed reports for imported rows.
-const MIGRATE: &str = "migrate";
+pub(super) const MIGRATE: &str = "migrate";
 
 /// Returns the message for an outcome that did not import its row.
 fn failure_message(outcome: &Outcome) -> String {
@@ -27,7 +27,7 @@ fn failure_message(outcome: &Outcome) -> String {
 }
 
 /// Builds the record of a row that cannot be imported, with a truncated reason.
-fn violation(key: &Bytes, reason: String) -> RowViolation {
+pub(super) fn violation(key: &Bytes, reason: String) -> RowViolation {
     RowViolation {
         key: key.clone(),
         duplicate_of: None,
@@ -56,7 +56,8 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let catalog = self.catalog.clone();
-        let migration = catalog.running_migration(request.change);
+        let is_verified = catalog.replications.contains_key(&request.change);
+        let migration = catalog.running_migration(request.change).filter(|_| !is_verified);
         let position = usize::try_from(request.table).unwrap_or(usize::MAX);
         let is_next = |progress: &&TableProgress| progress.cursor == request.after && progress.stuck.is_none();
         let found = migration.filter(|migration| !migration.paused).and_then(|migration| {
@@ -184,19 +185,33 @@ impl Machine {
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => return Ok(Err(failure.to_string())),
         };
+        let application = &tables.version.manifest.application;
+        let sent = self.send_payload((index, position), application, &spec.command, &payload, world)?;
+        Ok(sent.map(|()| ImportResult::Written))
+    }
+
+    /// Runs the command that imports a row. The inner error is the reason why it did not succeed.
+    pub(super) fn send_payload(
+        &mut self,
+        (index, position): (Index, usize),
+        application: &str,
+        command: &str,
+        payload: &[u8],
+        world: &mut World<'_>,
+    ) -> Result<Result<(), String>, Stop> {
         let request = RequestView {
             caller: None,
             idempotency_key: None,
-            application: &tables.version.manifest.application,
-            command: &spec.command,
+            application,
+            command,
             version: 1,
-            payload: &payload,
+            payload,
         };
         let outcome = self.run(index, position, &request, world)?.into_stored(&self.catalog);
         let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);
         Ok(match reply.outcome {
-            Outcome::Applied(_) => Ok(ImportResult::Written),
+            Outcome::Applied(_) => Ok(()),
             outcome => Err(failure_message(&outcome)),
         })
     }

@@ -12,7 +12,49 @@ use crate::tables::model::indexes::listing::{Listing, ViolationDelta};
 use crate::tables::model::json::quoted;
 use crate::{Feature, Misuse, Row, RowViolation, StoredIndex, TableId, limits};
 
+/// A value in an enforced unique index that imported rows have given to more rows than had it before.
+pub(crate) struct NewDuplicate {
+    /// The table that stores the index.
+    pub(crate) index: TableId,
+    /// The index's name.
+    pub(crate) name: String,
+    /// The indexed table.
+    pub(crate) table: TableId,
+    /// The prefix of the index entries that have the value.
+    pub(crate) value: Vec<u8>,
+    /// The key of an imported row that has the value, and the key of another such row.
+    pub(crate) rows: (Bytes, Bytes),
+}
+
 impl CommandContext<'_> {
+    /// Updates indexes and moves after the rows of a verified migration have been written. Unlike a command, it has no
+    /// size limit, and it returns new duplicates instead of failing. Duplicates that the source could have stored at an
+    /// earlier level are accepted.
+    pub(crate) fn index_imported_rows(&mut self) -> Result<Vec<NewDuplicate>, Misuse> {
+        self.index_writes(false)?;
+        self.propagate()?;
+        let mut duplicates = Vec::new();
+        for (id, delta) in self.indexing.iter().flat_map(|indexing| &indexing.deltas) {
+            let index = self.tables.indexes().and_then(|indexes| indexes.stored.get(id));
+            let Some(index) = index.filter(|index| !delta.growth.is_empty() && self.is_enforced(index)) else {
+                continue;
+            };
+            let values = delta.growth.iter();
+            let grown = values.filter(|(value, growth)| growth.rows > 0 && !Listing::is_fingerprint_prefix(value));
+            duplicates.extend(grown.filter_map(|(value, growth)| {
+                let sample = growth.sample.as_ref()?;
+                Some(NewDuplicate {
+                    index: *id,
+                    name: index.spec.name.clone(),
+                    table: index.rows_of,
+                    value: value.clone(),
+                    rows: (sample.key.clone(), sample.duplicate_of.clone()?),
+                })
+            }));
+        }
+        Ok(duplicates)
+    }
+
     pub(super) fn has_fingerprints(&self) -> bool {
         self.tables.catalog.has(Feature::UniqueValues)
     }

@@ -1,0 +1,152 @@
+//! Tests of the migrations that follow a successor, so that a takeover can be reverted.
+
+use super::*;
+
+/// Returns a pair whose target has handed over to its source, and follows it.
+fn switched(mirrors_source: bool) -> Pair {
+    let mut pair = with_rows(&[r#"a {"n":1}"#, "b 2", r#"z {"n":3}"#]);
+    pair.migrate(true);
+    pair.switch();
+    pair.options.mirrors_source = mirrors_source;
+    pair.migrate(true);
+    pair
+}
+
+#[test]
+fn repeated_switches_need_no_scan() {
+    let mut pair = switched(false);
+    for round in 0..3 {
+        act(&mut pair.source, swap_values);
+        write(&mut pair.source, &["b gone".to_owned(), format!("new-{round} 1")]);
+        pair.catch_up();
+        pair.assert_mirrored(0);
+        assert_eq!(pair.migration().tables[0].read, 3 + u64::from(round == 0));
+        pair.switch();
+        pair.migrate(true);
+    }
+}
+
+#[test]
+fn gap_is_repaired_only_for_a_mirror() {
+    for mirrors_source in [true, false] {
+        let mut pair = switched(mirrors_source);
+        act(&mut pair.source, swap_values);
+        write(&mut pair.source, &["b gone", "c 4"]);
+        pair.trim_journal();
+        if mirrors_source {
+            pair.catch_up();
+            pair.assert_mirrored(1);
+        } else {
+            assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+            assert_eq!(refusal(pair.resynchronize(true, false)), "step_refused");
+        }
+    }
+}
+
+#[test]
+fn old_provenance_deletes_no_newer_rows() {
+    let mut pair = switched(true);
+    write(&mut pair.source, &["b newer"]);
+    pair.catch_up();
+    pair.switch();
+    write(&mut pair.source, &["a gone", "b gone"]);
+    pair.since = None;
+    pair.migrate(true);
+    assert_eq!(pair.verified(), ["b newer", r#"z {"n":3}"#]);
+}
+
+/// Returns moves that split the field `color` off into the table `colors`.
+fn split() -> Vec<TableMove> {
+    let fields = vec!["/color".to_owned()];
+    let one = |to: &str, program| {
+        let direction = Direction {
+            key: None,
+            document: Some(program),
+        };
+        TableMove {
+            from: "notes".into(),
+            to: to.into(),
+            since: Version(2),
+            forward: direction.clone(),
+            back: direction,
+        }
+    };
+    let rest = MoveProgram::Keep { fields: fields.clone() };
+    vec![one("notes", rest), one("colors", MoveProgram::Pick { fields })]
+}
+
+fn reverse_mapping(pair: &mut Pair) {
+    (pair.tables, pair.mapping) = pair.mapping.reverse(&pair.tables).unwrap();
+}
+
+fn with_split() -> Pair {
+    let mut pair = Pair::of(cluster(7, 1, Vec::new()), cluster(8, 2, split()));
+    write(
+        &mut pair.source,
+        &[r#"a {"n":1,"color":"red"}"#, r#"b {"n":2,"color":"blue"}"#],
+    );
+    let tables = [("notes".to_owned(), Shape(1))].into();
+    pair.mapping = Mapping::between(pair.target.machine.catalog(), "notes", Version(1), &tables).unwrap();
+    pair
+}
+
+fn change_parts(context: &mut dyn Context) -> Result<(), Misuse> {
+    context.put("colors", b"a", br#"{"color":"green"}"#)?;
+    context.delete("colors", b"b")?;
+    context.delete("notes", b"b")
+}
+
+#[test]
+fn moves_run_in_both_directions() {
+    let mut pair = with_split();
+    pair.migrate(true);
+    assert_eq!(pair.verified(), [r#"a {"n":1}"#, r#"b {"n":2}"#]);
+    pair.switch();
+    reverse_mapping(&mut pair);
+    pair.migrate(true);
+    act(&mut pair.source, change_parts);
+    pair.catch_up();
+    assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
+    pair.switch();
+    reverse_mapping(&mut pair);
+    pair.migrate(true);
+    write(&mut pair.source, &[r#"a {"n":5}"#]);
+    pair.catch_up();
+    assert_eq!(pair.verified(), [r#"a {"n":5}"#]);
+    assert!(rows(&pair.target, "colors").is_empty());
+}
+
+#[test]
+fn gap_is_repaired_through_moves() {
+    let mut pair = with_split();
+    pair.options.mirrors_source = true;
+    pair.migrate(true);
+    pair.switch();
+    reverse_mapping(&mut pair);
+    pair.migrate(true);
+    act(&mut pair.source, change_parts);
+    pair.trim_journal();
+    pair.catch_up();
+    assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
+    pair.switch();
+    reverse_mapping(&mut pair);
+    pair.migrate(true);
+    write(&mut pair.source, &["a gone", r#"c {"n":3}"#]);
+    pair.trim_journal();
+    pair.catch_up();
+    assert_eq!(pair.verified(), [r#"c {"n":3}"#]);
+    assert!(rows(&pair.target, "colors").is_empty());
+}
+
+#[test]
+fn parts_are_merged_in_a_forward_migration() {
+    let mut pair = with_split();
+    pair.migrate(false);
+    reverse_mapping(&mut pair);
+    pair.source = std::mem::replace(&mut pair.target, cluster(9, 1, Vec::new()));
+    pair.migrate(false);
+    assert_eq!(pair.verified().len(), 2);
+    act(&mut pair.source, change_parts);
+    pair.migrate(false);
+    assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
+}

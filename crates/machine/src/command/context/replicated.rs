@@ -1,0 +1,43 @@
+//! Writes the rows of a verified migration.
+
+use super::CommandContext;
+use crate::migration::model::journal::RowImage;
+use crate::{Context, Misuse};
+
+impl CommandContext<'_> {
+    /// Returns a row as it would be stored now: in the active version's shape, and not expiring before the log time.
+    pub(crate) fn as_written(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
+        let (_, shape) = self.tables.find(table)?;
+        let document = if image.shape == shape {
+            image.document.clone()
+        } else {
+            self.convert(self.tables.version, table, key, &image.document, image.shape, shape)?
+        };
+        Ok(RowImage {
+            shape,
+            document,
+            expires_at: image.expires_at.map(|at| at.max(self.time)),
+        })
+    }
+
+    /// Writes a row with its expiry time, or deletes it if `image` is `None`. Returns the row as it will be stored.
+    pub(crate) fn write_image(
+        &mut self,
+        table: &str,
+        key: &[u8],
+        image: Option<&RowImage>,
+    ) -> Result<Option<RowImage>, Misuse> {
+        // The size limit of a command does not apply, because one source entry can contain many commands.
+        self.effects.bytes = 0;
+        let Some(image) = image else {
+            return self.delete(table, key).map(|()| None);
+        };
+        let image = self.as_written(table, key, image)?;
+        self.put(table, key, &image.document)?;
+        if let Some(at) = image.expires_at {
+            let (id, _) = self.tables.find(table)?;
+            self.set_expiry(id, key, Some(at.0.to_string().as_bytes()))?;
+        }
+        Ok(Some(image))
+    }
+}

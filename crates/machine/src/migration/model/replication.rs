@@ -1,0 +1,314 @@
+//! The state of a verified migration, which reads the source's journal, and the entries that advance it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::journal::{JournalCursor, PageRequest, RowsDigest, SourcePage};
+use super::mapping::Mapping;
+use crate::{ChangeId, ClusterId, Index, MigrationTable, PlanMigration, TableId, Version, record, variants};
+
+/// The options of a verified migration.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReplicationOptions {
+    /// Whether source rows may replace rows that this cluster wrote or changed.
+    pub overwrite: bool,
+    /// Whether the operator has confirmed that a restored or recovered source replaces the source of earlier runs.
+    pub accept_restored_source: bool,
+    /// The source's [history](crate::HistoryId) when the migration was planned.
+    pub source_history: u64,
+    /// The number of tables that are scanned at the same time. Zero means one.
+    pub concurrency: u64,
+    /// The maximum number of rows in a page. If it is zero, the leader chooses the size.
+    pub page_size: u64,
+    /// For a reverse migration, whether the preceding migration left no source rows behind. Every local row that the
+    /// source lacks can then be deleted during a resynchronization.
+    pub mirrors_source: bool,
+}
+record!(ReplicationOptions {
+    overwrite,
+    accept_restored_source,
+    source_history,
+    concurrency,
+    page_size,
+    mirrors_source
+});
+
+/// The state that a verified migration has in addition to its [`crate::Migration`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Replication {
+    pub options: ReplicationOptions,
+    pub mapping: Mapping,
+    /// The position in the source's journal, or `None` before the first page.
+    pub cursor: Option<JournalCursor>,
+    /// The state of each source table, in the plan's order.
+    pub sources: Vec<SourceState>,
+    /// The state of each local table that receives rows, by name.
+    pub targets: BTreeMap<String, TargetState>,
+    pub verdict: ReplicationVerdict,
+    /// The number of times that the migration has started to scan the source again.
+    pub resynchronizations: u64,
+    /// The key of the migration's [`Origin`] in the catalog.
+    pub origin: ChangeId,
+    /// The last source entry that has been applied. A page that was blocked is read again from its start.
+    pub applied: Index,
+    /// The source entry whose changes are incomplete, and the number of chunks in which they are staged.
+    pub staged: Option<(Index, u64)>,
+    /// The rows that an operator has chosen to skip when they are retried, by table position and key.
+    pub skips: BTreeSet<(u64, Bytes)>,
+    /// The source's and this cluster's active version at the last page.
+    pub versions: Option<(Version, Version)>,
+    /// The source index that this cluster's rows correspond to, if each [`SourceState::digest`] is known for it.
+    pub consistent_at: Option<Index>,
+    /// The local entry that applied the last page.
+    pub last_page: Index,
+    /// Whether rows may be waiting to be mapped again, or to be checked against a unique index.
+    pub has_queue: bool,
+    /// Whether the current difference has already caused a resynchronization.
+    pub has_retried: bool,
+    /// Whether the operator has confirmed that the next page may come from another history of the source.
+    pub accepts_history: bool,
+}
+record!(Replication {
+    options,
+    mapping,
+    cursor,
+    sources,
+    targets,
+    verdict,
+    resynchronizations,
+    origin,
+    applied,
+    staged,
+    skips,
+    versions,
+    consistent_at,
+    last_page,
+    has_queue,
+    has_retried,
+    accepts_history
+});
+
+impl Replication {
+    /// Returns whether a source table has not been scanned completely.
+    #[must_use]
+    pub fn is_scanning(&self) -> bool {
+        self.sources.iter().any(|source| source.scan.is_some())
+    }
+
+    /// Starts to scan all tables again, from the current end of the source's journal.
+    pub(crate) fn restart(&mut self, is_reverse: bool) {
+        self.sources.iter_mut().for_each(|source| source.restart(is_reverse));
+        self.targets.values_mut().for_each(TargetState::restart);
+        (self.cursor, self.consistent_at) = (None, None);
+        self.verdict = ReplicationVerdict::Pending;
+        self.resynchronizations += 1;
+    }
+}
+
+/// The state of one source table.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SourceState {
+    /// The digest of the source rows that this cluster has processed, including filtered and skipped ones.
+    pub consumed: RowsDigest,
+    /// The number of current source rows for which the mapping produces nothing.
+    pub filtered: u64,
+    /// The number of current source rows that an operator has skipped.
+    pub skipped: u64,
+    /// The number of rows and changes that a program, a move or a shape conversion has transformed.
+    pub transformed: u64,
+    /// The number of times that a failed row has been retried.
+    pub retried: u64,
+    /// The table's position in [`Origin::spaces`].
+    pub space: u64,
+    /// The last key that the scan has processed, which is empty at its start. `None` if the scan is complete.
+    pub scan: Option<Bytes>,
+    /// The table's [`super::journal::SourceTable::since`] in the last page, or `None` if the source lacked the table.
+    pub since: Option<Index>,
+    /// The source's digest of the table in the last page.
+    pub digest: Option<RowsDigest>,
+}
+record!(SourceState {
+    consumed,
+    filtered,
+    skipped,
+    transformed,
+    retried,
+    space,
+    scan,
+    since,
+    digest
+});
+
+impl SourceState {
+    /// Starts to scan the table again. A reverse migration has no records to merge the scan with, so it counts anew.
+    pub(crate) fn restart(&mut self, is_reverse: bool) {
+        self.scan = Some(Bytes::new());
+        if is_reverse {
+            (self.consumed, self.filtered, self.skipped) = (RowsDigest::default(), 0, 0);
+        }
+    }
+}
+
+/// The state of one local table that receives rows.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TargetState {
+    /// The digest of the rows that the mapping has produced.
+    pub produced: RowsDigest,
+    /// The digest of the rows that exist only in this cluster, and that the migration leaves alone.
+    pub target_only: RowsDigest,
+    /// The table's position in [`Origin::spaces`].
+    pub space: u64,
+    /// The id that the table's name referred to at the last page, if any.
+    pub table: Option<TableId>,
+    /// The last key that `target_only` covers, which is empty at the start of the audit. `None` if it covers all keys.
+    pub audit: Option<Bytes>,
+}
+record!(TargetState {
+    produced,
+    target_only,
+    space,
+    table,
+    audit
+});
+
+impl TargetState {
+    /// Starts to audit the table again.
+    pub(crate) fn restart(&mut self) {
+        (self.target_only, self.audit) = (RowsDigest::default(), Some(Bytes::new()));
+    }
+}
+
+/// Returns whether a scan or an audit with this cursor has passed `key`.
+pub(crate) fn has_passed(cursor: Option<&Bytes>, key: &[u8]) -> bool {
+    cursor.is_none_or(|last| key <= &last[..])
+}
+
+/// A source from which rows of an application have been migrated. It outlives its migrations, so that a later one can
+/// distinguish copied rows from local ones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    pub application: String,
+    /// The source's id in the latest migration.
+    pub cluster: ClusterId,
+    /// The source's [history](crate::HistoryId) in the latest migration.
+    pub history: u64,
+    /// The source's HTTP addresses in the latest migration.
+    pub addresses: Vec<String>,
+    /// Whether it belongs to reverse migrations, which store pending work but no provenance.
+    pub is_reverse: bool,
+    /// The key spaces of its records. Records refer to a space by its position, so none is ever removed.
+    pub spaces: Vec<OriginSpace>,
+}
+record!(Origin {
+    application,
+    cluster,
+    history,
+    addresses,
+    is_reverse,
+    spaces
+});
+
+impl Origin {
+    /// Returns the spaces of the source tables that migrations have read, including tables that are now empty.
+    pub fn copied_tables(&self) -> impl Iterator<Item = &OriginSpace> {
+        let is_source = |space: &&OriginSpace| !space.targets.is_empty() || !space.command.is_empty();
+        self.spaces.iter().filter(is_source)
+    }
+
+    /// Returns the name of the local table that has this space.
+    pub(crate) fn table_of(&self, space: u64) -> &str {
+        let space = usize::try_from(space).ok().and_then(|space| self.spaces.get(space));
+        space.map_or("", |space| &space.to)
+    }
+}
+
+/// The provenance of the rows of one source table in a plan, and of one local table.
+///
+/// A local table uses the space that has its name as both `from` and `to`. If a row keeps its table and key, one record
+/// therefore describes both the source row and the local row.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct OriginSpace {
+    /// See [`MigrationTable::from`].
+    pub from: String,
+    /// See [`MigrationTable::to`].
+    pub to: String,
+    /// See [`MigrationTable::command`].
+    pub command: String,
+    /// The local tables that the source rows have ever been mapped to.
+    pub targets: BTreeSet<String>,
+    /// See [`SourceState::consumed`].
+    pub consumed: RowsDigest,
+    /// See [`SourceState::filtered`].
+    pub filtered: u64,
+    /// See [`SourceState::skipped`].
+    pub skipped: u64,
+    /// See [`TargetState::produced`].
+    pub produced: RowsDigest,
+}
+record!(OriginSpace {
+    from,
+    to,
+    command,
+    targets,
+    consumed,
+    filtered,
+    skipped,
+    produced
+});
+
+impl OriginSpace {
+    /// Returns whether the space describes the source rows of `table`.
+    #[must_use]
+    pub fn is_for(&self, table: &MigrationTable) -> bool {
+        (&self.from, &self.to, &self.command) == (&table.from, &table.to, &table.command)
+    }
+}
+
+/// The result of the latest comparison of digests.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum ReplicationVerdict {
+    /// No comparison has been possible since the last scan began.
+    #[default]
+    Pending,
+    /// All tables matched as of this source index.
+    Equal { index: Index },
+    /// These tables differed as of this source index.
+    Different { index: Index, tables: Vec<String> },
+}
+variants!(ReplicationVerdict {
+    1 Pending {},
+    2 Equal { index },
+    3 Different { index, tables },
+});
+
+/// An entry that plans or advances a verified migration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Replicate {
+    /// Plans the migration. If [`PlanMigration::since`] is set, it is a reverse migration.
+    Plan {
+        plan: PlanMigration,
+        options: ReplicationOptions,
+        mapping: Mapping,
+    },
+    /// Applies the source's response to `request`. The entry is refused unless that is still the migration's next
+    /// request.
+    Page {
+        change: ChangeId,
+        request: PageRequest,
+        page: SourcePage,
+    },
+    /// Scans the source again, to repair a difference.
+    Resynchronize {
+        change: ChangeId,
+        /// Whether to enable [`ReplicationOptions::overwrite`].
+        overwrite: bool,
+        /// Whether to continue although the source has been recovered since the migration began.
+        accept_restored_source: bool,
+    },
+}
+variants!(Replicate {
+    1 Plan { plan, options, mapping },
+    2 Page { change, request, page },
+    3 Resynchronize { change, overwrite, accept_restored_source },
+});

@@ -1,0 +1,301 @@
+//! Applies a page of the source: its changes, then its scanned rows, and then deferred work.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::batch::{Fault, Update, UpdateCause};
+use super::ledger::{Kind, Ledger, Listed, Record};
+use super::pass::Pass;
+use super::request::Running;
+use crate::log::codec::Codec;
+use crate::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourceChange, SourcePage, SourceRow};
+use crate::migration::model::replication::has_passed;
+use crate::state::machine::{Machine, World};
+use crate::state::system::{ORIGIN_TABLE, decode};
+use crate::{ChangeId, Decision, Index, StateError, StateRead, Stop, limits, refused};
+
+impl Machine {
+    /// Applies the source's response to `request`, up to the first row that needs an operator, or rejects the entry.
+    pub(super) fn apply_page(
+        &mut self,
+        (index, change): (Index, ChangeId),
+        request: &PageRequest,
+        page: &SourcePage,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let catalog = self.catalog.clone();
+        let is_next = catalog.page_request(change, request.rows_max).as_ref() == Some(request);
+        let Some(running) = catalog.running_replication(change).filter(|_| is_next) else {
+            let reason =
+                format!("the page for migration {change} is stale: the migration has changed since it was requested");
+            return Ok(refused("no_filling", reason));
+        };
+        if let Err(reason) = running.check_page(request, page) {
+            return Ok(refused("migration_invalid", reason));
+        }
+        let mut pass = Pass {
+            index,
+            time: self.position.time,
+            plan: &running.migration.plan,
+            origin: running.origin,
+            ledger: Ledger(running.state.origin),
+            state: running.state.clone(),
+            progress: running.migration.tables.clone(),
+            budget: limits::MIGRATION_WORK_ROWS_MAX,
+            batches: 0,
+        };
+        self.trail.clear();
+        let applied = self.advance(&mut pass, running, request, page, world);
+        self.end_commands(world);
+        match applied {
+            Ok(()) => {}
+            Err(Fault::Stuck(position, row)) => pass.progress[position].stuck = Some(row),
+            Err(Fault::Stop(stop)) => return Err(stop),
+        }
+        self.store_pass(change, pass);
+        Ok(Decision::Done { index })
+    }
+
+    fn advance(
+        &mut self,
+        pass: &mut Pass<'_>,
+        running: Running<'_>,
+        request: &PageRequest,
+        page: &SourcePage,
+        world: &mut World<'_>,
+    ) -> Result<(), Fault> {
+        pass.state.consistent_at = None;
+        pass.state.accepts_history = false;
+        pass.state.options.source_history = page.next.history;
+        if page.status == PageStatus::Gap || request.from == JournalPosition::End {
+            self.discard_chunks(pass, world)?;
+            pass.state.applied = Index(0);
+        }
+        if page.status == PageStatus::Gap {
+            pass.state.restart(pass.origin.is_reverse);
+            pass.state.cursor = Some(page.next);
+            return Ok(());
+        }
+        running.note_tables(page, &mut pass.state);
+        self.apply_changes(pass, page, world)?;
+        pass.state.cursor = Some(page.next);
+        if !page.is_current {
+            return Ok(());
+        }
+        for (position, (requested, table)) in request.tables.iter().zip(&page.tables).enumerate() {
+            // The rows are useless if the page has restarted the scan.
+            if requested.scan_after.is_some() && requested.scan_after == pass.state.sources[position].scan {
+                let (rows, is_last) = table
+                    .as_ref()
+                    .map_or((&[][..], true), |it| (&it.rows[..], it.is_scanned));
+                self.apply_scan(pass, position, rows, is_last, world)?;
+            }
+        }
+        if pass.state.is_scanning() {
+            return Ok(());
+        }
+        self.work_off_queue(pass, world)?;
+        if !pass.state.has_queue {
+            self.audit(pass, world)?;
+            pass.state.skips.clear();
+            let has_digests = pass.state.sources.iter().all(|source| source.digest.is_some());
+            pass.state.consistent_at = has_digests.then_some(page.index);
+        }
+        Ok(())
+    }
+
+    /// Applies the complete source entries in a page, and stages the changes of an incomplete last one.
+    fn apply_changes(&mut self, pass: &mut Pass<'_>, page: &SourcePage, world: &mut World<'_>) -> Result<(), Fault> {
+        if pass.state.cursor == Some(page.next) {
+            return Ok(());
+        }
+        let is_complete = |entry: Index| page.partial_entry != Some(entry);
+        let (complete, partial) = page
+            .changes
+            .split_at(page.changes.partition_point(|one| is_complete(one.index)));
+        let mut changes = match pass.state.staged {
+            Some((entry, _)) if is_complete(entry) => load_chunks(pass, &*world.txn)?,
+            Some(_) | None => Vec::new(),
+        };
+        changes.extend_from_slice(complete);
+        changes.retain(|change| change.index > pass.state.applied);
+        let mut rest = &changes[..];
+        while let Some(first) = rest.first() {
+            let mut count = rest.partition_point(|change| change.index == first.index);
+            if let Err(fault) = self.apply_group(pass, &rest[..count], world) {
+                // The source may have corrected the row in a later entry.
+                let has_commands = (0..pass.progress.len()).any(|position| pass.has_command(position));
+                if count == rest.len() || has_commands || matches!(fault, Fault::Stop(_)) {
+                    return Err(fault);
+                }
+                count = rest.len();
+                self.apply_group(pass, rest, world)?;
+            }
+            pass.state.applied = rest[count - 1].index;
+            rest = &rest[count..];
+        }
+        if pass.state.staged.is_some_and(|(entry, _)| is_complete(entry)) {
+            self.discard_chunks(pass, world)?;
+        }
+        if let Some(first) = partial.first() {
+            let chunks = pass.state.staged.map_or(0, |(_, chunks)| chunks);
+            self.put_origin(
+                &chunk_key(pass, chunks),
+                Some(partial.to_vec().to_bytes().into()),
+                world.txn,
+            )?;
+            pass.state.staged = Some((first.index, chunks + 1));
+        }
+        Ok(())
+    }
+
+    /// Applies the net effect of consecutive changes atomically. Commands follow one by one, and are not repeated if
+    /// the group is retried.
+    fn apply_group(
+        &mut self,
+        pass: &mut Pass<'_>,
+        changes: &[SourceChange],
+        world: &mut World<'_>,
+    ) -> Result<(), Fault> {
+        let mut net = BTreeMap::new();
+        for change in changes {
+            let row = net.entry((change.table as usize, &change.key));
+            row.or_insert((&change.before, &change.after)).1 = &change.after;
+        }
+        // A scan reads the current state of the rows that it has not reached yet.
+        net.retain(|(position, key), _| has_passed(pass.state.sources[*position].scan.as_ref(), key));
+        let updates = net.into_iter().map(|((position, key), (before, after))| Update {
+            position,
+            key: key.clone(),
+            cause: UpdateCause::Changed {
+                before: before.clone(),
+                after: after.clone(),
+            },
+        });
+        let (commands, writes): (Vec<_>, Vec<_>) = updates.partition(|update| pass.has_command(update.position));
+        self.apply_batch(pass, &writes, world)?;
+        self.apply_each(pass, &commands, world)
+    }
+
+    fn discard_chunks(&mut self, pass: &mut Pass<'_>, world: &mut World<'_>) -> Result<(), StateError> {
+        let chunks = pass.state.staged.take().map_or(0, |(_, chunks)| chunks);
+        (0..chunks).try_for_each(|chunk| self.put_origin(&chunk_key(pass, chunk), None, world.txn))
+    }
+
+    /// Applies scanned rows, and removes the rows in the same key range that the source no longer has.
+    fn apply_scan(
+        &mut self,
+        pass: &mut Pass<'_>,
+        position: usize,
+        rows: &[(Bytes, SourceRow)],
+        is_last: bool,
+        world: &mut World<'_>,
+    ) -> Result<(), Fault> {
+        if rows.is_empty() && !is_last {
+            return Ok(());
+        }
+        let until = rows.last().filter(|_| !is_last).map(|(key, _)| key);
+        let known = known_rows(pass, position, until, rows.len() + pass.budget, &*world.txn)?;
+        let until = known.cut_at().or(until).cloned();
+        let rows = &rows[..rows.partition_point(|(key, _)| has_passed(until.as_ref(), key))];
+        // In such a table, only the row itself can create its record.
+        let is_isolated =
+            pass.state.mapping.is_identity(&pass.plan.tables[position], position) && !pass.is_looked_up(position);
+        let scanned = |key: &Bytes, row, is_unrecorded| Update {
+            position,
+            key: key.clone(),
+            cause: UpdateCause::Scanned { row, is_unrecorded },
+        };
+        let is_known = |key: &Bytes| known.rows.binary_search_by(|(known, _)| known.cmp(key)).is_ok();
+        let updates = rows
+            .iter()
+            .map(|(key, row)| scanned(key, Some(row.clone()), is_isolated && !is_known(key)));
+        let mut updates: Vec<Update> = updates.collect();
+        for (key, stored) in &known.rows {
+            if rows.binary_search_by(|(scanned, _)| scanned.cmp(key)).is_ok() {
+                continue;
+            }
+            pass.budget = pass.budget.saturating_sub(1);
+            if pass.is_reverse()
+                || Record::unpack(&pass.source_id(position, key), Some(stored))?
+                    .source
+                    .is_some()
+            {
+                updates.push(scanned(key, None, false));
+            }
+        }
+        updates.sort_by(|one, other| one.key.cmp(&other.key));
+        self.apply_each(pass, &updates, world)?;
+        pass.state.sources[position].scan = until;
+        Ok(())
+    }
+
+    fn store_pass(&mut self, change: ChangeId, pass: Pass<'_>) {
+        let Pass {
+            index,
+            mut state,
+            progress,
+            ..
+        } = pass;
+        state.last_page = index;
+        // The nodes compare the progress, but not the human-readable reason for a stuck row.
+        let mut compared = state.sources.to_bytes();
+        state.targets.encode(&mut compared);
+        state.cursor.encode(&mut compared);
+        self.position.digest.chain(&compared);
+        let catalog = self.catalog_mut();
+        if let Some(migration) = catalog.migration_mut(change) {
+            migration.source_error.clear();
+            migration.tables = progress;
+        }
+        catalog.store_replication(change, state);
+    }
+}
+
+/// Lists the keys that earlier scans and changes have left in the next range of a scan. A reverse migration has no
+/// records, so it lists the local rows.
+fn known_rows(
+    pass: &Pass<'_>,
+    position: usize,
+    until: Option<&Bytes>,
+    limit: usize,
+    state: &dyn StateRead,
+) -> Result<Listed, StateError> {
+    let source = &pass.state.sources[position];
+    let range = (source.scan.as_deref().unwrap_or_default(), until.map(|key| &key[..]));
+    if !pass.is_reverse() {
+        return pass.ledger.list(state, (Kind::Record, source.space), range, limit);
+    }
+    let (mut rows, mut cut) = (BTreeMap::new(), None);
+    for name in pass.state.mapping.targets_of(&pass.plan.tables[position], position) {
+        if let Some(table) = pass.state.targets.get(&name).and_then(|target| target.table) {
+            let listed = Listed::scan(state, table, &[], range, limit)?;
+            cut = cut.into_iter().chain(listed.cut_at().cloned()).min();
+            rows.extend(listed.rows);
+        }
+    }
+    Ok(Listed {
+        rows: rows
+            .into_iter()
+            .filter(|(key, _)| has_passed(cut.as_ref(), key))
+            .collect(),
+        is_truncated: cut.is_some(),
+    })
+}
+
+/// Returns the key of a staged chunk. No other running migration has the space of the first table.
+fn chunk_key(pass: &Pass<'_>, chunk: u64) -> Vec<u8> {
+    let space = pass.state.sources.first().map_or(0, |source| source.space);
+    pass.ledger.key(Kind::Staged, space, &chunk.to_be_bytes())
+}
+
+fn load_chunks(pass: &Pass<'_>, state: &dyn StateRead) -> Result<Vec<SourceChange>, StateError> {
+    let mut changes = Vec::new();
+    for chunk in 0..pass.state.staged.map_or(0, |(_, chunks)| chunks) {
+        let key = chunk_key(pass, chunk);
+        let stored = state.get(ORIGIN_TABLE, &key)?.map(|row| row.document);
+        changes.extend(decode::<Vec<SourceChange>>(&key, &stored.unwrap_or_default())?);
+    }
+    Ok(changes)
+}

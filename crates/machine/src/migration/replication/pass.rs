@@ -1,0 +1,97 @@
+//! The working copy of a migration's state while one page is applied.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ledger::{Ledger, RowId};
+use crate::log::codec::Codec;
+use crate::migration::model::mapping::MappedTable;
+use crate::migration::model::replication::{Origin, Replication, TargetState};
+use crate::{Index, PlanMigration, TableProgress, TimeMs};
+
+/// A migration during the entry that applies a page. `state` and `progress` are stored at the end of the entry.
+pub(super) struct Pass<'p> {
+    pub(super) index: Index,
+    pub(super) time: TimeMs,
+    pub(super) plan: &'p PlanMigration,
+    pub(super) origin: &'p Origin,
+    pub(super) ledger: Ledger,
+    pub(super) state: Replication,
+    pub(super) progress: Vec<TableProgress>,
+    /// The number of rows that the entry may still process in addition to those in the page.
+    pub(super) budget: usize,
+    /// The number of batches that the entry has applied.
+    pub(super) batches: usize,
+}
+
+impl Pass<'_> {
+    pub(super) fn is_reverse(&self) -> bool {
+        self.origin.is_reverse
+    }
+
+    /// Returns whether local rows can have records. A reverse migration records only which rows lack their main part.
+    pub(super) fn has_records(&self) -> bool {
+        let mapping = &self.state.mapping;
+        !self.is_reverse() || !mapping.moves.is_empty() || mapping.tables.iter().any(|rules| !rules.map.is_empty())
+    }
+
+    pub(super) fn table(&self, position: usize) -> MappedTable<'_> {
+        MappedTable {
+            mapping: &self.state.mapping,
+            spec: &self.plan.tables[position],
+            position,
+        }
+    }
+
+    pub(super) fn has_command(&self, position: usize) -> bool {
+        !self.plan.tables[position].command.is_empty()
+    }
+
+    pub(super) fn source_id(&self, position: usize, key: &Bytes) -> RowId {
+        (self.state.sources[position].space, key.clone())
+    }
+
+    /// Returns the position of the source table with this space, or `None` if only earlier migrations copied it.
+    pub(super) fn position_of(&self, space: u64) -> Option<usize> {
+        self.state.sources.iter().position(|source| source.space == space)
+    }
+
+    pub(super) fn position_named(&self, source_table: &str) -> Option<usize> {
+        self.plan.tables.iter().position(|table| table.from == source_table)
+    }
+
+    pub(super) fn target(&self, space: u64) -> Option<&TargetState> {
+        self.state.targets.get(self.origin.table_of(space))
+    }
+
+    pub(super) fn is_skipped(&self, position: usize, key: &Bytes) -> bool {
+        let skips = &self.state.skips;
+        !skips.is_empty() && skips.contains(&(position as u64, key.clone()))
+    }
+
+    pub(super) fn is_looked_up(&self, position: usize) -> bool {
+        self.state.mapping.is_looked_up(&self.plan.tables[position].from)
+    }
+
+    /// Returns whether a table's source rows are stored, so that they can be looked up or mapped again.
+    pub(super) fn retains_rows(&self, position: usize) -> bool {
+        !self.state.mapping.rules(position).lookups.is_empty() || self.is_looked_up(position)
+    }
+
+    /// Returns whether a table looks up rows of a table that is still being scanned.
+    pub(super) fn awaits_lookups(&self, position: usize) -> bool {
+        let lookups = self.state.mapping.rules(position).lookups.iter();
+        lookups
+            .filter_map(|lookup| self.position_named(&lookup.table))
+            .any(|other| self.state.sources[other].scan.is_some())
+    }
+
+    /// Returns a hash of everything that can make a skipped row of a table succeed, other than a change of the row.
+    pub(super) fn rules_hash(&self, position: usize) -> u64 {
+        let mut rules = self.plan.tables[position].to_bytes();
+        self.state.mapping.rules(position).encode(&mut rules);
+        self.state.versions.encode(&mut rules);
+        self.state.options.overwrite.encode(&mut rules);
+        xxh3_64(&rules)
+    }
+}

@@ -1,0 +1,306 @@
+//! Determines the next page that a migration needs, and whether it can apply the source's response.
+//!
+//! The leader uses the same functions as apply, so it proposes only pages that are valid and contain news.
+
+use bytes::Bytes;
+
+use crate::migration::model::journal::{
+    JournalPosition, PageRequest, PageStatus, RequestedTable, RowsDigest, SourcePage, SourceTable,
+};
+use crate::migration::model::replication::{Origin, Replication, ReplicationVerdict};
+use crate::{Catalog, ChangeId, Migration, MigrationTable, MoveProgram, Subject, TableId, Version, limits};
+
+/// The advice for a reverse migration that cannot continue.
+const NO_REVERT: &str = "no revert is possible; to go back, stop this migration and start a new one with --overwrite";
+
+/// A verified migration that is in progress.
+#[derive(Clone, Copy)]
+pub(super) struct Running<'c> {
+    catalog: &'c Catalog,
+    pub(super) migration: &'c Migration,
+    pub(super) state: &'c Replication,
+    pub(super) origin: &'c Origin,
+}
+
+impl Catalog {
+    pub(super) fn running_replication(&self, change: ChangeId) -> Option<Running<'_>> {
+        let state = self.replications.get(&change)?;
+        let running = self.changes.get(&change).filter(|change| !change.stage.is_final())?;
+        let Subject::Migration(migration) = &running.subject else {
+            return None;
+        };
+        Some(Running {
+            catalog: self,
+            migration,
+            state,
+            origin: self.origins.get(&state.origin)?,
+        })
+    }
+
+    /// Returns the next request of a verified migration, or `None` if it has ended or needs an operator.
+    #[must_use]
+    pub fn page_request(&self, change: ChangeId, rows_max: u64) -> Option<PageRequest> {
+        let running = self
+            .running_replication(change)
+            .filter(|it| !it.migration.needs_operator())?;
+        let (plan, state) = (&running.migration.plan, running.state);
+        let manifest = &self.active_version(&plan.application)?.manifest;
+        // Looked-up tables come first, because the rows that depend on them would otherwise have to be queued.
+        let mut scans: Vec<usize> = (0..plan.tables.len())
+            .filter(|at| state.sources[*at].scan.is_some())
+            .collect();
+        scans.sort_by_key(|position| !state.mapping.is_looked_up(&plan.tables[*position].from));
+        scans.truncate(usize::try_from(state.options.concurrency).unwrap_or(usize::MAX).max(1));
+        let tables = plan.tables.iter().enumerate().map(|(position, spec)| RequestedTable {
+            name: spec.from.clone(),
+            shape_max: state.mapping.shape_max(manifest, spec, position),
+            scan_after: state.sources[position]
+                .scan
+                .clone()
+                .filter(|_| scans.contains(&position)),
+        });
+        let from = match state.cursor {
+            Some(cursor) => JournalPosition::After { cursor },
+            None if running.origin.is_reverse && state.resynchronizations == 0 => JournalPosition::Switch,
+            None => JournalPosition::End,
+        };
+        Some(PageRequest {
+            reader: self.cluster.id,
+            from,
+            tables: tables.collect(),
+            rows_max,
+        })
+    }
+
+    /// Checks that a verified migration can apply the source's response to `request`.
+    ///
+    /// # Errors
+    /// Returns a human-readable reason with a remedy.
+    pub fn check_page(&self, change: ChangeId, request: &PageRequest, page: &SourcePage) -> Result<(), String> {
+        let running = self.running_replication(change);
+        running.map_or(Ok(()), |running| running.check_page(request, page))
+    }
+
+    /// Returns whether applying a valid page would do more than advance the index of the migration's verdict.
+    #[must_use]
+    pub fn has_news(&self, change: ChangeId, page: &SourcePage) -> bool {
+        let Some(running) = self.running_replication(change) else {
+            return false;
+        };
+        let state = running.state;
+        let mut noted = state.clone();
+        running.note_tables(page, &mut noted);
+        let has_digests = noted.sources.iter().all(|source| source.digest.is_some());
+        let is_auditing = !running.origin.is_reverse && state.targets.values().any(|target| target.audit.is_some());
+        page.status != PageStatus::Continuous
+            || state.cursor != Some(page.next)
+            || state.is_scanning()
+            || state.has_queue
+            || is_auditing
+            || (state.consistent_at.is_none() && has_digests)
+            || noted != *state
+    }
+}
+
+impl Running<'_> {
+    /// Returns the id of a table of the active version.
+    pub(super) fn table_id(self, name: &str) -> Option<TableId> {
+        let application = &self.migration.plan.application;
+        self.catalog.active_version(application)?.manifest.table(name)?;
+        self.catalog.applications.get(application)?.tables.get(name).copied()
+    }
+
+    pub(super) fn is_fenced(self) -> bool {
+        let takeover = self.catalog.takeover();
+        takeover.is_some_and(|(_, it)| it.plan.cluster == self.migration.plan.cluster && it.fence.is_some())
+    }
+
+    /// Returns whether the plan includes every source table from which a local table has ever been filled.
+    pub(super) fn reads_all_sources_of(self, table: &str) -> bool {
+        let mut filling = self.origin.spaces.iter().filter(|space| space.targets.contains(table));
+        filling.all(|space| self.migration.plan.tables.iter().any(|spec| space.is_for(spec)))
+    }
+
+    /// Returns whether a scan can repair a table. A reverse migration has no provenance, so it must be able to delete
+    /// every local row whose key the source lacks.
+    fn can_rescan(self, position: usize) -> bool {
+        if !self.origin.is_reverse {
+            return true;
+        }
+        let (tables, mapping) = (&self.migration.plan.tables, &self.state.mapping);
+        let spec = &tables[position];
+        // Source tables can share a target only if each provides certain fields of its rows.
+        let is_separable = |target: &String| {
+            let fills = |(other, table): &(usize, &MigrationTable)| mapping.targets_of(table, *other).contains(target);
+            let moves = mapping.directed_moves().filter(|one| one.target == target);
+            let parts = moves.filter(|one| {
+                matches!(
+                    one.direction.document,
+                    Some(MoveProgram::Pick { .. } | MoveProgram::Keep { .. })
+                )
+            });
+            let fillers: Vec<_> = tables
+                .iter()
+                .enumerate()
+                .filter(fills)
+                .map(|(_, table)| &*table.to)
+                .collect();
+            fillers.len() == 1 || fillers.len() == parts.filter(|one| fillers.contains(&one.source)).count()
+        };
+        self.state.options.mirrors_source
+            && mapping.rules(position).map.is_empty()
+            && mapping.moves_from(&spec.to).all(|one| one.direction.key.is_none())
+            && mapping.targets_of(spec, position).iter().all(is_separable)
+    }
+
+    pub(super) fn can_rescan_all(self) -> bool {
+        (0..self.state.sources.len()).all(|position| self.can_rescan(position))
+    }
+
+    /// Returns the source's and this cluster's active version.
+    fn versions(self, page: &SourcePage) -> Option<(Version, Version)> {
+        let active = self.catalog.active_version(&self.migration.plan.application)?;
+        Some((page.version, active.manifest.version))
+    }
+
+    /// Returns whether either cluster has activated other code since the last page. The version of the built-in
+    /// documents application also changes with its collections, which does not affect any rows.
+    fn has_new_version(self, page: &SourcePage) -> bool {
+        self.state.versions.is_some()
+            && self.state.versions != self.versions(page)
+            && !self.catalog.is_builtin_documents(&self.migration.plan.application)
+    }
+
+    /// Returns whether the journal does not lead from the rows that were consumed to those of the source's table.
+    fn is_discontinuous(self, position: usize, table: Option<&SourceTable>) -> bool {
+        let source = &self.state.sources[position];
+        if table.is_none() && self.origin.is_reverse {
+            let targets = self
+                .state
+                .mapping
+                .targets_of(&self.migration.plan.tables[position], position);
+            if targets.iter().all(|target| self.table_id(target).is_none()) {
+                return false;
+            }
+        }
+        match self.state.versions {
+            Some(_) => source.since != table.map(|table| table.since),
+            None => source.scan.is_none() && table.is_none_or(|table| table.digest_at_switch.is_none()),
+        }
+    }
+
+    /// Records the state of both clusters' tables, and restarts the scans and audits that it invalidates.
+    pub(super) fn note_tables(self, page: &SourcePage, state: &mut Replication) {
+        let is_reverse = self.origin.is_reverse;
+        let maps_again = !is_reverse && self.has_new_version(page);
+        let mut is_restarted = false;
+        for (position, (source, table)) in state.sources.iter_mut().zip(&page.tables).enumerate() {
+            let table = table.as_ref();
+            if maps_again || self.is_discontinuous(position, table) {
+                is_restarted |= source.scan != Some(Bytes::new());
+                source.restart(is_reverse);
+            } else if is_reverse && table.is_none() {
+                source.consumed = RowsDigest::default();
+            } else if let Some(digest) = table
+                .and_then(|it| it.digest_at_switch)
+                .filter(|_| self.state.versions.is_none())
+            {
+                source.consumed = digest;
+            }
+            source.since = table.map(|table| table.since);
+            source.digest = table.map_or(Some(RowsDigest::default()), |table| table.digest);
+        }
+        if is_restarted {
+            state.verdict = ReplicationVerdict::Pending;
+            state.resynchronizations += u64::from(state.cursor.is_some());
+        }
+        for (name, target) in &mut state.targets {
+            let table = self.table_id(name);
+            if table != target.table {
+                target.table = table;
+                target.restart();
+            }
+        }
+        state.versions = self.versions(page);
+    }
+
+    pub(super) fn check_page(self, request: &PageRequest, page: &SourcePage) -> Result<(), String> {
+        let (plan, state) = (&self.migration.plan, self.state);
+        if page.cluster != plan.cluster {
+            let (found, planned) = (page.cluster.name(), plan.cluster.name());
+            return Err(format!(
+                "cluster {found} responded at the source addresses, but the migration is from cluster {planned}"
+            ));
+        }
+        if page.next.history != state.options.source_history && !state.accepts_history {
+            return Err(
+                "the source has been recovered, and may have lost rows that were already copied; to make \
+                        this cluster match it, run `seachange migrate resume --accept-restored-source`"
+                    .to_owned(),
+            );
+        }
+        match page.status {
+            PageStatus::UnknownReader if self.origin.is_reverse => Err(format!(
+                "the source no longer records its changes for this cluster: {NO_REVERT}"
+            )),
+            PageStatus::UnknownReader => Err("the source does not record its changes for this cluster".to_owned()),
+            PageStatus::Gap if !self.can_rescan_all() => Err(format!(
+                "the source trimmed changes before they were copied: {NO_REVERT}"
+            )),
+            PageStatus::Gap => Ok(()),
+            PageStatus::Continuous if request.tables.len() != plan.tables.len() || !is_well_formed(request, page) => {
+                Err("the source sent a malformed page".to_owned())
+            }
+            PageStatus::Continuous => self.check_tables(page),
+        }
+    }
+
+    fn check_tables(self, page: &SourcePage) -> Result<(), String> {
+        let plan = &self.migration.plan;
+        let (application, has_new_version) = (&plan.application, self.has_new_version(page));
+        if has_new_version
+            && !self.origin.is_reverse
+            && !self.state.mapping.fits(self.catalog, application, page.version)
+        {
+            return Err(format!(
+                "the active version of {application} has changed in one of the clusters, so its rows need other \
+                 moves: revert that change, or stop this migration and start a new one"
+            ));
+        }
+        for (position, table) in page.tables.iter().enumerate() {
+            let has_moved = has_new_version && self.origin.is_reverse;
+            if self.is_discontinuous(position, table.as_ref()) && (has_moved || !self.can_rescan(position)) {
+                let name = &plan.tables[position].from;
+                return Err(format!("the source has replaced or removed table {name}: {NO_REVERT}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a page refers only to requested tables and valid keys, and is sorted.
+fn is_well_formed(request: &PageRequest, page: &SourcePage) -> bool {
+    let is_key = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
+    let is_scan = |(requested, table): (&RequestedTable, &Option<SourceTable>)| {
+        let keys = || table.iter().flat_map(|table| &table.rows).map(|(key, _)| key);
+        keys().all(is_key)
+            && requested
+                .scan_after
+                .iter()
+                .chain(keys())
+                .is_sorted_by(|one, next| one < next)
+    };
+    let tables = request.tables.len();
+    page.tables.len() == tables
+        && request.tables.iter().zip(&page.tables).all(is_scan)
+        && page
+            .changes
+            .iter()
+            .all(|change| change.table < tables as u64 && is_key(&change.key))
+        && page
+            .changes
+            .iter()
+            .map(|change| change.index)
+            .chain(page.partial_entry)
+            .is_sorted()
+}
