@@ -12,7 +12,7 @@ pub struct Lags(Mutex<BTreeMap<(ChangeId, usize), Instant>>);
 
 impl Lags {
     /// Records that all data that existed at the given time has been copied.
-    pub(super) fn record(&self, id: ChangeId, position: usize, requested_at: Instant) {
+    pub(crate) fn record(&self, id: ChangeId, position: usize, requested_at: Instant) {
         self.0.lock().insert((id, position), requested_at);
     }
 

@@ -3,6 +3,7 @@
 
 mod events;
 mod lag;
+mod pages;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use client::wire::{Code, RowChangesParameters};
 use client::{Admin, RowChanges};
 use environment::Instant;
+use machine::migration::model::replication::Replication;
 use machine::{
     Body, Catalog, ChangeId, Commands, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration,
     MigrationTable, Shape, Streams, TableProgress, TimeMs,
@@ -27,11 +29,15 @@ use crate::limits::{
 use crate::metrics::debug_log::CHANGE;
 
 pub use lag::Lags;
+use pages::{Fetched, Followed};
 
 /// The readers, by migration and table position. The position after the last table is the reader for all streams.
 type Readers = BTreeMap<(ChangeId, usize), Reader>;
 
-/// Read state for one table of the source cluster, or for all of its streams.
+/// The position of the reader that reads all tables of a verified migration.
+const PAGES: usize = usize::MAX;
+
+/// Read state for one table of the source cluster, for its journal, or for all of its streams.
 #[derive(Default)]
 struct Reader {
     /// A client for the source cluster, set once its id has been verified.
@@ -42,6 +48,10 @@ struct Reader {
     cursor: String,
     /// A batch that was prefetched while the previous batch was being proposed, with the cursor at which it starts.
     prefetched: Option<(String, Result<Batch, Error>)>,
+    /// A page of the journal that was prefetched while the previous page was being proposed.
+    next_page: Option<Fetched>,
+    /// Earliest time at which a page without news is proposed, to refresh the verdict.
+    verdict_due: Instant,
     /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
     /// final.
     fence: Option<Index>,
@@ -69,7 +79,10 @@ struct Batch {
 #[derive(Clone, Copy)]
 struct Job<'m> {
     id: ChangeId,
+    catalog: &'m Catalog,
     migration: &'m Migration,
+    /// The additional state of a verified migration.
+    replication: Option<&'m Replication>,
     fence: Option<Index>,
 }
 
@@ -85,24 +98,37 @@ pub struct Copier {
 
 impl Copier {
     pub async fn run(mut self) {
-        let mut readers = Readers::new();
-        while self.watch.changed_within(MIGRATION_FOLLOW_PAUSE).await {
-            while !self.watch.is_stopping() && self.copy_next(&mut readers).await {}
+        let (mut readers, mut followed) = (Readers::new(), Followed::new());
+        let mut pause = MIGRATION_FOLLOW_PAUSE;
+        while self.watch.changed_within(pause).await {
+            while !self.watch.is_stopping() && self.copy_next(&mut readers, &mut followed).await {}
+            let now = self.watch.now();
+            let waiting = readers.values().filter(|reader| reader.due > now);
+            pause = waiting
+                .map(|reader| reader.due - now)
+                .fold(MIGRATION_FOLLOW_PAUSE, Duration::min);
         }
     }
 
     /// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
-    async fn copy_next(&self, readers: &mut Readers) -> bool {
-        let catalog = self.watch.catalog();
+    async fn copy_next(&self, readers: &mut Readers, followed: &mut Followed) -> bool {
+        self.remove_readers(&self.watch.catalog(), followed).await;
+        let (catalog, now) = (self.watch.catalog(), self.watch.now());
         readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
-        let mut has_copied = false;
+        let mut reads = Vec::new();
         for (id, _, migration) in catalog
             .migrations()
             .filter(|(.., migration)| !migration.paused && !migration.plan.from.is_empty())
+            // Another task copies Kafka topics.
+            .filter(|(.., migration)| !migration.plan.is_for_topics())
         {
-            let fence = fence_of(&catalog, migration);
-            let job = Job { id, migration, fence };
-            let now = self.watch.now();
+            let job = Job {
+                id,
+                catalog: &catalog,
+                migration,
+                replication: catalog.replications.get(&id),
+                fence: fence_of(&catalog, migration),
+            };
             let due = |position| {
                 readers
                     .get(&(id, position))
@@ -113,31 +139,40 @@ impl Copier {
                 has_error: !migration.source_error.is_empty(),
                 ..Reader::default()
             };
-            // Each reader has its own cursor in the log, so the readers can run concurrently.
-            let reads: Vec<(usize, Reader)> = job
-                .next(due, now)
-                .into_iter()
-                .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
-                .collect();
-            let reads = reads.into_iter().map(|(position, mut reader)| async move {
-                let copied = if position < migration.plan.tables.len() {
-                    self.copy_rows(job, position, &mut reader).await
-                } else {
-                    self.copy_events(job, &mut reader).await
-                };
-                let has_copied = self.record_result(job, &mut reader, copied).await;
-                (position, reader, has_copied)
-            });
-            for (position, reader, copied) in futures::future::join_all(reads).await {
-                readers.insert((id, position), reader);
-                has_copied |= copied;
+            for position in job.next(due, now) {
+                reads.push((
+                    job,
+                    position,
+                    readers.remove(&(id, position)).unwrap_or_else(new_reader),
+                ));
             }
+        }
+        // Each reader has its own cursor in the log, so the readers can run concurrently.
+        let reads = reads.into_iter().map(|(job, position, mut reader)| async move {
+            let copied = match job.replication {
+                Some(state) if position == PAGES => self.copy_page(job, state, &mut reader).await,
+                _ if position < job.migration.plan.tables.len() => self.copy_rows(job, position, &mut reader).await,
+                _ => self.copy_events(job, &mut reader).await,
+            };
+            let has_copied = self.record_result(job, &mut reader, now, copied).await;
+            ((job.id, position), reader, has_copied)
+        });
+        let mut has_copied = false;
+        for (key, reader, copied) in futures::future::join_all(reads).await {
+            readers.insert(key, reader);
+            has_copied |= copied;
         }
         has_copied
     }
 
     /// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
-    async fn record_result(&self, job: Job<'_>, reader: &mut Reader, copied: Result<usize, Error>) -> bool {
+    async fn record_result(
+        &self,
+        job: Job<'_>,
+        reader: &mut Reader,
+        started: Instant,
+        copied: Result<usize, Error>,
+    ) -> bool {
         let now = self.watch.now();
         match copied {
             Ok(count) => {
@@ -147,7 +182,12 @@ impl Copier {
                 }
                 let rate = job.rate();
                 let pace = Duration::from_micros((count as u64).saturating_mul(1_000_000) / rate);
-                reader.due = now + if count == 0 { MIGRATION_FOLLOW_PAUSE } else { pace };
+                // The time that the batch took counts towards the rate limit.
+                reader.due = if count == 0 {
+                    now + MIGRATION_FOLLOW_PAUSE
+                } else {
+                    started + pace
+                };
                 count > 0
             }
             Err(error) => {
@@ -317,10 +357,20 @@ impl Job<'_> {
         let has_streams = !self.migration.plan.streams.is_empty();
         if let Some(fence) = self.fence {
             let is_lagging = |progress: &TableProgress| progress.stuck.is_none() && progress.reached < Some(fence);
-            let tables = (0..tables.len()).filter(|position| is_lagging(&tables[*position]));
+            let mut positions = match self.replication {
+                Some(state) if state.consistent_at < Some(fence) => self.next_tables(),
+                Some(_) => Vec::new(),
+                None => (0..tables.len())
+                    .filter(|position| is_lagging(&tables[*position]))
+                    .collect(),
+            };
             let mut of_streams = self.migration.streams.iter();
-            let is_behind = of_streams.any(|progress| progress.reached < Some(fence));
-            return tables.chain(is_behind.then_some(streams)).collect();
+            positions.extend(
+                of_streams
+                    .any(|progress| progress.reached < Some(fence))
+                    .then_some(streams),
+            );
+            return positions;
         }
         let streams = has_streams.then_some(streams);
         let due_now = |position: &usize| due(*position) <= now;
@@ -336,6 +386,10 @@ impl Job<'_> {
     /// references. Copied tables are followed in the meantime, so that their changes do not accumulate.
     fn next_tables(&self) -> Vec<usize> {
         let tables = &self.migration.tables;
+        if self.replication.is_some() {
+            let is_stuck = tables.iter().any(|progress| progress.stuck.is_some());
+            return (!is_stuck).then_some(PAGES).into_iter().collect();
+        }
         let is_copied = |progress: &TableProgress| progress.reached.is_some();
         let copied = tables.iter().take_while(|progress| is_copied(progress)).count();
         let is_due = |(position, progress): &(usize, &TableProgress)| {

@@ -1,0 +1,185 @@
+//! Reads the pages of a verified migration from the source's journal, and proposes them.
+
+use std::collections::BTreeMap;
+
+use client::Admin;
+use client::wire::ServedBy;
+use environment::Instant;
+use machine::log::codec::Codec;
+use machine::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourcePage};
+use machine::migration::model::replication::{Replicate, Replication};
+use machine::{Body, Catalog, ChangeId, PlanMigration, Subject};
+use tracing::{debug, info};
+
+use super::{Copier, Job, Reader};
+use crate::limits::{ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, MIGRATION_VERDICT_INTERVAL};
+use crate::metrics::debug_log::CHANGE;
+use crate::migration::Error;
+
+/// A page, with the request for it.
+pub(super) struct Fetched {
+    request: PageRequest,
+    requested_at: Instant,
+    page: SourcePage,
+}
+
+/// The plans of the verified migrations that this leader has seen running.
+pub(super) type Followed = BTreeMap<ChangeId, PlanMigration>;
+
+impl Copier {
+    /// Reads the next page and proposes it, unless it has no news. Returns the number of rows and changes, which is at
+    /// least 1 if there is progress.
+    pub(super) async fn copy_page(
+        &self,
+        job: Job<'_>,
+        state: &Replication,
+        reader: &mut Reader,
+    ) -> Result<usize, Error> {
+        let (catalog, plan) = (job.catalog, &job.migration.plan);
+        let Some(request) = catalog.page_request(job.id, rows_max(plan, state)) else {
+            return Ok(0);
+        };
+        let source = self.connect_source(job.migration, reader).await?;
+        let fetched = match reader.next_page.take().filter(|next| next.request == request) {
+            Some(prefetched) => prefetched,
+            None => self.fetch(&source, plan, request).await?,
+        };
+        let Fetched {
+            request,
+            requested_at,
+            page,
+        } = fetched;
+        if page.status == PageStatus::UnknownReader && page.cluster == plan.cluster && plan.since.is_none() {
+            self.add_reader(&source, plan, &request).await?;
+            return Ok(1);
+        }
+        catalog.check_page(job.id, &request, &page).map_err(Error::Blocked)?;
+        let is_awaited = job.fence.is_some() || self.watch.now() >= reader.verdict_due;
+        let is_later = state.consistent_at.is_some_and(|index| index < page.index);
+        let is_needed = (is_awaited && is_later) || catalog.has_news(job.id, &page);
+        if !is_needed {
+            self.record_lag(job.id, catalog, requested_at);
+            return Ok(0);
+        }
+        let rows = page.changes.len() + page.tables.iter().flatten().map(|it| it.rows.len()).sum::<usize>();
+        debug!(target: CHANGE, change = %job.id, rows, index = %page.index, "proposing a page of the source");
+        let next = next_request(&request, &page);
+        let prefetch = async {
+            // If this fails, the next read reports the error.
+            self.fetch(&source, plan, next?).await.ok()
+        };
+        let change = job.id;
+        let body = Body::Replicate(Replicate::Page { change, request, page });
+        let (is_accepted, next_page) = futures::join!(self.propose_batch(body), prefetch);
+        reader.next_page = next_page;
+        if is_accepted {
+            reader.verdict_due = self.watch.now() + MIGRATION_VERDICT_INTERVAL;
+            self.record_lag(job.id, &self.watch.catalog(), requested_at);
+        }
+        Ok(rows.max(1))
+    }
+
+    async fn fetch(&self, source: &Admin, plan: &PlanMigration, request: PageRequest) -> Result<Fetched, Error> {
+        let requested_at = self.watch.now();
+        let encoded = source
+            .journal_page(&plan.application, request.to_bytes().into())
+            .await?;
+        let page = SourcePage::from_bytes(&encoded)
+            .map_err(|error| Error::Blocked(format!("the source sent a page that cannot be decoded: {error}")))?;
+        Ok(Fetched {
+            request,
+            requested_at,
+            page,
+        })
+    }
+
+    /// Records the lag if the migration is consistent with the page that was requested at `requested_at`.
+    fn record_lag(&self, id: ChangeId, catalog: &Catalog, requested_at: Instant) {
+        let state = catalog
+            .replications
+            .get(&id)
+            .filter(|state| state.consistent_at.is_some());
+        for position in 0..state.map_or(0, |state| state.sources.len()) {
+            self.lags.record(id, position, requested_at);
+        }
+    }
+
+    /// Makes the source record its changes for this cluster.
+    async fn add_reader(&self, source: &Admin, plan: &PlanMigration, request: &PageRequest) -> Result<(), Error> {
+        // A source that has handed over has removed the reader on purpose, and its rows are outdated.
+        if source.handover().await?.served_by == ServedBy::Another {
+            return Err(Error::Blocked(
+                "the source has handed over to another cluster, so its rows are outdated".to_owned(),
+            ));
+        }
+        self.remote.gate.confirm().await?;
+        source
+            .add_journal_reader(&plan.application, &request.reader.name())
+            .await?;
+        Ok(())
+    }
+
+    /// Tells the sources of the migrations that have just ended to stop recording changes for this cluster. A failure
+    /// costs the source only disk space, so it is not retried.
+    pub(super) async fn remove_readers(&self, catalog: &Catalog, followed: &mut Followed) {
+        let running = || {
+            catalog
+                .migrations()
+                .filter(|(id, ..)| catalog.replications.contains_key(id))
+        };
+        let has_ended = |id: &ChangeId, _: &mut PlanMigration| running().all(|(other, ..)| other != *id);
+        let ended: Vec<(ChangeId, PlanMigration)> = followed.extract_if(.., has_ended).collect();
+        for (id, _, migration) in running() {
+            followed.entry(id).or_insert_with(|| migration.plan.clone());
+        }
+        for (change, plan) in ended {
+            let is_alike =
+                |other: &PlanMigration| (other.cluster, &other.application) == (plan.cluster, &plan.application);
+            if followed.values().any(is_alike) || has_ended_in_takeover(catalog, change) {
+                continue;
+            }
+            let removed = async {
+                let source = self.remote.connect(&plan.from).await?;
+                let own = catalog.cluster.id.name();
+                Ok::<_, Error>(source.remove_journal_reader(&plan.application, &own).await?)
+            };
+            if let Err(error) = removed.await {
+                info!(%change, %error, "cannot tell the source cluster to stop recording changes");
+            }
+        }
+    }
+}
+
+/// Returns whether a takeover ended the migration. The source then removes the reader itself, and may add it again for
+/// a revert.
+fn has_ended_in_takeover(catalog: &Catalog, migration: ChangeId) -> bool {
+    let ended = catalog.changes.get(&migration).and_then(|change| change.history.last());
+    let mut takeovers = (catalog.changes.values()).filter(|change| matches!(change.subject, Subject::Takeover(_)));
+    ended.is_some_and(|ended| takeovers.any(|takeover| takeover.switch_index == Some(ended.index)))
+}
+
+/// Returns the page size, which is at most one second's worth of rows.
+fn rows_max(plan: &PlanMigration, state: &Replication) -> u64 {
+    let rows = match state.options.page_size {
+        0 if plan.whole => ARRIVAL_ROWS_UNSERVED as u64,
+        0 => ARRIVAL_ROWS as u64,
+        rows => rows,
+    };
+    rows.min(plan.rate).max(1)
+}
+
+/// Predicts the request that follows a page. Returns `None` if the source had nothing more to send, or if a scan has
+/// ended, after which the state machine chooses the next table.
+fn next_request(request: &PageRequest, page: &SourcePage) -> Option<PageRequest> {
+    let mut next = request.clone();
+    next.from = JournalPosition::After { cursor: page.next };
+    let mut has_more = !page.is_current;
+    for (requested, table) in next.tables.iter_mut().zip(&page.tables) {
+        if let Some(after) = &mut requested.scan_after {
+            let table = table.as_ref().filter(|table| !table.is_scanned)?;
+            *after = table.rows.last().map_or(&*after, |(key, _)| key).clone();
+            has_more = true;
+        }
+    }
+    (has_more && page.status == PageStatus::Continuous).then_some(next)
+}
