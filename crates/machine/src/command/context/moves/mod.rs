@@ -402,16 +402,10 @@ impl<'a> CommandContext<'a> {
         };
         match ran.unwrap_or_else(no_transform) {
             Ok(document) if document.trim_ascii() == b"null" => Ok(None),
-            Ok(document)
-                if ["key", "document", "target"]
-                    .iter()
-                    .all(|name| json::member(&document, name).is_some()) =>
-            {
-                Err(directed.failed_with(
-                    key,
-                    "the program gives back all that went in: the row is `.document` of that",
-                ))
-            }
+            Ok(document) if is_echo(&document) => Err(directed.failed_with(
+                key,
+                "the program gives back all that went in: the row is `.document` of that",
+            )),
             Ok(document) => Ok(Some(document)),
             Err(TransformError::Stop(stop)) => Err(Misuse::Stop(stop)),
             Err(TransformError::Failed(reason)) => Err(directed.failed(key, reason)),
@@ -541,8 +535,14 @@ pub(super) fn program_input(key: &[u8], document: Option<&[u8]>, target: Option<
     Some(input)
 }
 
+/// Returns whether a program has output its input object, instead of a document.
+pub(super) fn is_echo(output: &[u8]) -> bool {
+    let mut names = ["key", "document", "target"].iter();
+    names.all(|name| json::member(output, name).is_some())
+}
+
 /// Runs a version's query to produce a document, as [`crate::transform`] does for a jq program.
-fn run_query(
+pub(super) fn run_query(
     version: &ApplicationVersion,
     applications: &mut dyn Applications,
     query: &str,

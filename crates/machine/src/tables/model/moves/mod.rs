@@ -180,20 +180,8 @@ impl RunningMoves {
         let Some((document, from)) = document.zip(self.moves.get(number).map(source)) else {
             return Ok(None);
         };
-        let (mut taken, mut retained) = (Vec::new(), None);
-        for one in self.moves.iter().filter(|one| source(one) == from) {
-            match &one.direction(back).document {
-                Some(MoveProgram::Pick { fields }) => taken.extend(fields.iter().cloned()),
-                Some(MoveProgram::Keep { fields }) => retained = Some(fields),
-                _ => return Ok(None),
-            }
-        }
-        let rest = with_fields_of(Some(document), None, &taken, true)?;
-        let rest = match retained {
-            Some(fields) => with_fields_of(None, Some(&rest), fields, true)?,
-            None => rest,
-        };
-        Ok(json::first_name(&rest))
+        let siblings = self.moves.iter().filter(|one| source(one) == from);
+        dropped_field(siblings.map(|one| one.direction(back)), document)
     }
 
     /// Returns whether rows of the two moves conflict if they have the same target key.
@@ -209,6 +197,27 @@ impl RunningMoves {
         let one = self.moves.get(number);
         one.is_some_and(|one| !one.spec.is_whole() && is_shared(one))
     }
+}
+
+/// Returns a field of `document` that none of the moves from its table copies.
+pub(crate) fn dropped_field<'m>(
+    moves: impl Iterator<Item = &'m Direction>,
+    document: &[u8],
+) -> Result<Option<String>, NotAnObject> {
+    let (mut taken, mut retained) = (Vec::new(), None);
+    for direction in moves {
+        match &direction.document {
+            Some(MoveProgram::Pick { fields }) => taken.extend(fields.iter().cloned()),
+            Some(MoveProgram::Keep { fields }) => retained = Some(fields),
+            _ => return Ok(None),
+        }
+    }
+    let rest = with_fields_of(Some(document), None, &taken, true)?;
+    let rest = match retained {
+        Some(fields) => with_fields_of(None, Some(&rest), fields, true)?,
+        None => rest,
+    };
+    Ok(json::first_name(&rest))
 }
 
 /// Moves the next rows of a table. After the switch, checks them for missing parts instead.
@@ -462,7 +471,7 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
 }
 
 /// Validates the field pointers of a move, and returns the first problem found.
-fn check_fields(fields: &[String]) -> Option<String> {
+pub(crate) fn check_fields(fields: &[String]) -> Option<String> {
     // With valid escapes, each pointer has only one spelling, so pointers can be compared as strings.
     let is_valid = |field: &str| field.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
     let is_pointer =

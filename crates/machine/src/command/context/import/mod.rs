@@ -1,12 +1,18 @@
 //! Imports a row from another cluster by writing it as an application command would.
 
+mod mapping;
+mod patch;
+mod programs;
+
 use bytes::Bytes;
 
 use super::CommandContext;
 use super::moves::program_input;
 use crate::migration::model::import::ImportResult;
 use crate::outcome::failure::UnmovedRow;
-use crate::{Cause, Context, ImportedRow, MigrationTable, Misuse, TRANSFORM, TransformError, TransformFailure};
+use crate::{
+    Cause, Context, Feature, ImportedRow, MigrationTable, Misuse, TRANSFORM, TransformError, TransformFailure,
+};
 
 impl CommandContext<'_> {
     pub(crate) fn import_row(&mut self, spec: &MigrationTable, row: &ImportedRow) -> Result<ImportResult, Misuse> {
@@ -52,7 +58,7 @@ impl CommandContext<'_> {
         if spec.program.is_empty() {
             program_input(&row.key, document, None)
                 .map(|payload| Some(payload.into()))
-                .ok_or_else(|| unreadable(spec, &row.key))
+                .ok_or_else(|| RowName::of(spec, &row.key).unreadable())
         } else {
             self.translate(spec, &row.key, document)
         }
@@ -65,33 +71,72 @@ impl CommandContext<'_> {
         key: &[u8],
         document: Option<&[u8]>,
     ) -> Result<Option<Bytes>, Misuse> {
-        let Some(transform) = self.tables.catalog.active_version(TRANSFORM) else {
-            let application = TRANSFORM.to_owned();
-            return Err(failed(spec, key, TransformFailure::NoTransform { application }));
+        let name = RowName::of(spec, key);
+        // Levels 1 and 2 report a missing transform application before an unreadable row.
+        let has_transform = self.tables.catalog.active_version(TRANSFORM).is_some();
+        let input = match program_input(key, document, None) {
+            None if has_transform => return Err(name.unreadable()),
+            input => input.unwrap_or_default(),
         };
-        let Some(question) = program_input(key, document, None) else {
-            return Err(unreadable(spec, key));
-        };
-        match crate::transform(transform, self.converter, &spec.program, &question) {
-            Ok(created) if created.trim_ascii() == b"null" => Ok(None),
-            Ok(created) => Ok(Some(created)),
-            Err(TransformError::Stop(stop)) => Err(Misuse::Stop(stop)),
-            Err(TransformError::Failed(reason)) => Err(failed(spec, key, reason)),
+        match self.run_jq(name, &spec.program, &input) {
+            Ok(created) => Ok((created.trim_ascii() != b"null").then_some(created)),
+            // The program may have had no output, as `select` does for a row that it rejects.
+            Err(Misuse::Failed(failure)) if self.tables.catalog.has(Feature::VerifiedMigrations) => {
+                match self.optional_output(name, &spec.program, &input) {
+                    Err(Misuse::Stop(stop)) => Err(Misuse::Stop(stop)),
+                    Ok(None) => Ok(None),
+                    Ok(Some(_)) | Err(Misuse::Failed(_)) => Err(Misuse::Failed(failure)),
+                }
+            }
+            Err(misuse) => Err(misuse),
         }
     }
 }
 
-fn unreadable(spec: &MigrationTable, key: &[u8]) -> Misuse {
-    let text = "it is no JSON, or its key no text: no program can read it".to_owned();
-    failed(spec, key, TransformFailure::Message { text })
+/// The row to which a failure refers.
+#[derive(Clone, Copy)]
+struct RowName<'r> {
+    from: &'r str,
+    to: &'r str,
+    key: &'r [u8],
 }
 
-fn failed(spec: &MigrationTable, key: &[u8], why: TransformFailure) -> Misuse {
-    let row = UnmovedRow {
-        from: spec.from.clone(),
-        to: spec.to.clone(),
-        key: Bytes::copy_from_slice(key),
-        reason: why,
-    };
-    Misuse::Failed(Cause::Unmoved { row }.into())
+impl<'r> RowName<'r> {
+    fn of(spec: &'r MigrationTable, key: &'r [u8]) -> RowName<'r> {
+        RowName {
+            from: &spec.from,
+            to: &spec.to,
+            key,
+        }
+    }
+
+    fn failed(self, reason: TransformFailure) -> Misuse {
+        let row = UnmovedRow {
+            from: self.from.to_owned(),
+            to: self.to.to_owned(),
+            key: Bytes::copy_from_slice(self.key),
+            reason,
+        };
+        Misuse::Failed(Cause::Unmoved { row }.into())
+    }
+
+    fn invalid(self, text: impl Into<String>) -> Misuse {
+        self.failed(TransformFailure::Message { text: text.into() })
+    }
+
+    /// The message is stored in replicated state, so its wording is frozen. It is translated for display.
+    fn unreadable(self) -> Misuse {
+        self.invalid("it is no JSON, or its key no text: no program can read it")
+    }
+
+    fn not_an_object(self) -> Misuse {
+        self.invalid("fields cannot be copied, because the document is not a JSON object")
+    }
+
+    fn program_error(self, error: TransformError) -> Misuse {
+        match error {
+            TransformError::Stop(stop) => Misuse::Stop(stop),
+            TransformError::Failed(reason) => self.failed(reason),
+        }
+    }
 }

@@ -1,0 +1,6 @@
+//! Planning with a migration's [mapping](super::model::mapping::Mapping): the moves between two versions, validation,
+//! and the inverse for a revert. `command::context::import` runs the mapping on rows.
+
+mod check;
+mod reverse;
+mod versions;
