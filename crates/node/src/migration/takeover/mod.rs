@@ -2,47 +2,66 @@
 //! handover, and starts to serve. Each step is recorded in one of the two logs before the next begins, so a new leader
 //! can resume it.
 
-mod coverage;
-mod manifests;
+pub(crate) mod assessment;
+mod expiry;
+mod fenced;
+mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::{Code, HandoverRequest, HandoverStepName, ServedBy};
+use client::wire::{Code, HandoverRequest, HandoverStepName};
 use client::{Admin, Error};
 use environment::Instant;
-use machine::log::codec::Codec;
+use machine::migration::model::assessment::{Finding, FindingStatus, refusal};
 use machine::{
-    Body, Catalog, ChangeId, ClientStatePage, Commands, Decision, Index, Stage, StepTakeover, Subject, SwitchFeed,
+    Body, Catalog, ChangeId, Commands, Decision, Index, Reads, Stage, StepTakeover, Streams, Subject, SwitchFeed,
     Takeover, TakeoverStep,
 };
 use tracing::{debug, info, warn};
 
+use self::assessment::Assessment;
 use super::copy::Lags;
-use super::remote::RemoteClusters;
+use super::remote::{RemoteClusters, observer};
 use crate::background::StateWatch;
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_LAG, TAKEOVER_PAUSE, TAKEOVER_SILENCE_MAX, TAKEOVER_WAIT_MAX};
 use crate::metrics::debug_log::{CHANGE, VariantName};
 
 /// The result of one step. `Ok` means that the takeover has made progress, or has been aborted.
-type StepOutcome = Result<(), Stalled>;
+type StepOutcome = Result<(), StepError>;
 
-/// The reason why a step failed. The step is retried.
-struct Stalled(String);
+/// The reason why a step failed.
+enum StepError {
+    /// The step is retried.
+    Stalled(String),
+    /// The takeover must be aborted, and its fence lifted.
+    Refused(String),
+    /// The source has lifted the fence, so the takeover has failed.
+    Lifted(String),
+}
 
-impl<E: std::error::Error> From<E> for Stalled {
-    fn from(error: E) -> Stalled {
-        Stalled(error.to_string())
+impl<E: std::error::Error> From<E> for StepError {
+    fn from(error: E) -> StepError {
+        StepError::Stalled(error.to_string())
     }
 }
 
 /// This leader's in-memory state for one takeover.
+#[derive(Default)]
 struct Attempt {
     id: ChangeId,
     started: Instant,
     stalled_since: Option<Instant>,
-    /// Time of the last check that the source cluster is still fenced.
+    /// A client for the source cluster, which remembers the node that responds.
+    source: Option<Admin>,
+    /// Time of the last check of the source's inventory, or that it is still fenced.
     last_checked: Instant,
+    /// Whether the last check of the inventory found nothing to wait for.
+    is_assessed: bool,
+    /// The rows whose expiry times remain to be repaired, or `None` before the first repair.
+    outdated: Option<expiry::Outdated>,
+    /// The ends of the source's streams, once its inventory has been checked after the fence.
+    stream_ends: Option<Vec<streams::StreamEnd>>,
 }
 
 /// The leader's task that drives takeovers.
@@ -51,6 +70,8 @@ pub struct TakeoverDriver {
     pub watch: StateWatch,
     pub remote: RemoteClusters,
     pub commands: Arc<dyn Commands>,
+    pub reads: Arc<dyn Reads>,
+    pub streams: Arc<dyn Streams>,
     pub lags: Arc<Lags>,
 }
 
@@ -72,13 +93,20 @@ impl TakeoverDriver {
                     other => other.insert(Attempt {
                         id,
                         started: now,
-                        stalled_since: None,
                         last_checked: now,
+                        ..Attempt::default()
                     }),
                 };
-                match self.advance(&catalog, takeover, attempt).await {
+                let outcome = match self.advance(&catalog, takeover, attempt).await {
+                    Err(StepError::Refused(reason)) => self.fail(id, reason, false).await,
+                    Err(StepError::Lifted(reason)) => self.fail(id, reason, true).await,
+                    outcome => outcome,
+                };
+                match outcome {
                     Ok(()) => attempt.stalled_since = None,
-                    Err(Stalled(reason)) => self.wait_or_abort(takeover, attempt, reason).await,
+                    Err(StepError::Stalled(reason) | StepError::Refused(reason) | StepError::Lifted(reason)) => {
+                        self.wait_or_abort(takeover, attempt, reason).await;
+                    }
                 }
             }
             self.announce_addresses(&mut announced).await;
@@ -100,42 +128,41 @@ impl TakeoverDriver {
         self.watch.environment.sleep(TAKEOVER_PAUSE).await;
     }
 
-    async fn advance(&self, catalog: &Catalog, takeover: &Takeover, attempt: &mut Attempt) -> StepOutcome {
+    async fn advance(&self, catalog: &Arc<Catalog>, takeover: &Takeover, attempt: &mut Attempt) -> StepOutcome {
         let id = attempt.id;
         if let Some(fence) = takeover.fence.filter(|_| takeover.decided) {
             return self.open(id, fence).await;
         }
-        let source = self.remote.connect(&takeover.plan.from).await?;
+        // Reads need no confirmed leader. Each request that changes the source confirms the leadership first.
+        let source = match &attempt.source {
+            Some(source) => source.clone(),
+            None => observer(&self.remote.environment, &takeover.plan.from)?,
+        };
+        attempt.source = Some(source.clone());
         let Some(fence) = takeover.fence else {
             return self.fence_source(catalog, takeover, &source, attempt).await;
         };
-        let handover = |step| request(catalog, takeover, id, step);
-        if let Some(reason) = &takeover.giving_up {
-            return match source.hand_over(&handover(HandoverStepName::Lift)).await {
-                Ok(_) => self.fail(id, reason.clone(), true).await,
-                // The source refuses to lift the fence only if it has already handed over.
-                Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => self.open(id, fence).await,
-                Err(error) => Err(error.into()),
-            };
-        }
-        if !takeover.has_client_state {
-            return self.copy_client_state(catalog, id, takeover, &source).await;
-        }
-        let mut migrations = catalog.migrations_from(takeover.plan.cluster);
-        if migrations.any(|(.., migration)| !migration.has_reached(fence)) {
-            return self.wait_for_rows(attempt, &source).await;
-        }
-        match source.hand_over(&handover(HandoverStepName::Commit)).await {
-            Ok(_) => self.open(id, fence).await,
-            // The source lifted the fence before it received the commit.
-            Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
-                self.fail(id, problem.detail.clone(), true).await
+        let Some(reason) = &takeover.giving_up else {
+            let outcome = self.advance_fenced(catalog, takeover, fence, &source, attempt).await;
+            if let Err(StepError::Stalled(reason)) = &outcome
+                && fenced::has_resumed(&source).await
+            {
+                return Err(StepError::Refused(format!("the hold time expired: {reason}")));
             }
+            return outcome;
+        };
+        self.remote.gate.confirm().await?;
+        let lift = request(catalog, takeover, id, HandoverStepName::Lift);
+        match source.hand_over(&lift).await {
+            Ok(_) => self.fail(id, reason.clone(), true).await,
+            // The source refuses to lift the fence only if it has already handed over.
+            Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => self.open(id, fence).await,
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Fences the source cluster once the replication lag is small, so that it holds requests only briefly.
+    /// Fences the source cluster once the copy is verified and the replication lag is small, so that the source holds
+    /// requests only briefly.
     async fn fence_source(
         &self,
         catalog: &Catalog,
@@ -144,13 +171,25 @@ impl TakeoverDriver {
         attempt: &mut Attempt,
     ) -> StepOutcome {
         let id = attempt.id;
+        let assessment = Assessment {
+            catalog,
+            plan: &takeover.plan,
+            is_planned: true,
+        };
+        if !attempt.is_assessed || self.watch.now() - attempt.last_checked >= TAKEOVER_CHECK_INTERVAL {
+            let inventory = assessment.inventory(source).await.map_err(source_error)?;
+            attempt.last_checked = self.watch.now();
+            attempt.is_assessed = self.proceeds(&assessment.findings(&inventory), attempt).await?;
+        }
+        if !attempt.is_assessed || !self.proceeds(&assessment.row_findings(), attempt).await? {
+            return Ok(());
+        }
         if let Some(body) = next_feed_to_enable(catalog, takeover) {
             return self.propose(body).await;
         }
-        match coverage::missing(catalog, takeover, source).await {
-            Ok(None) => {}
-            Ok(Some(reason)) => return self.fail(id, reason, false).await,
-            Err(error) => return self.handle_source_error(id, error).await,
+        if attempt.outdated.is_none() {
+            let repaired = self.repair_expiries(assessment, source).await;
+            attempt.outdated = Some(repaired.map_err(repair_error)?);
         }
         let now = self.watch.now();
         let waited = now - attempt.started;
@@ -162,98 +201,36 @@ impl TakeoverDriver {
             if waited > TAKEOVER_WAIT_MAX {
                 let reason = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
                  switch when the load is lower";
-                return self.fail(id, reason.to_owned(), false).await;
+                return Err(StepError::Refused(reason.to_owned()));
             }
             debug!(target: CHANGE, change = %id, ?allowed, ?waited, "waiting for the replication lag to fall");
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
             return Ok(());
         }
+        self.remote.gate.confirm().await?;
         let handover = request(catalog, takeover, id, HandoverStepName::Fence);
-        match source.hand_over(&handover).await {
-            Ok(decided) => {
-                let fence = Index(decided.index);
-                self.record_step(id, TakeoverStep::Fenced { fence }).await
-            }
-            Err(error) => self.handle_source_error(id, error).await,
-        }
+        let fence = Index(source.hand_over(&handover).await.map_err(source_error)?.index);
+        attempt.last_checked = self.watch.now();
+        self.record_step(id, TakeoverStep::Fenced { fence }).await
     }
 
-    /// Handles a failed request. If the source refused, it is still serving, so the takeover fails. If it did not
-    /// respond, its state is unknown, so the request is retried.
-    async fn handle_source_error(&self, id: ChangeId, error: Error) -> StepOutcome {
-        match &error {
-            Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
-                self.fail(id, problem.detail.clone(), false).await
-            }
-            _ => Err(error.into()),
+    /// Fails if the findings prevent the takeover. If it has to wait for one of them, pauses and returns false.
+    async fn proceeds(&self, findings: &[Finding], attempt: &Attempt) -> Result<bool, StepError> {
+        if let Some(reason) = refusal(findings) {
+            return Err(StepError::Refused(reason));
         }
-    }
-
-    /// Waits for the last rows and events while the source cluster remains fenced.
-    async fn wait_for_rows(&self, attempt: &mut Attempt, source: &Admin) -> StepOutcome {
-        let changes = &self.watch.state.changed;
-        let seen = changes.get();
-        self.watch.until(TAKEOVER_PAUSE, || changes.get() != seen).await;
-        let now = self.watch.now();
-        if now - attempt.last_checked < TAKEOVER_CHECK_INTERVAL {
-            return Ok(());
+        let Some(Finding { message, .. }) = findings.iter().find(|it| it.status == FindingStatus::Waiting) else {
+            return Ok(true);
+        };
+        if self.watch.now() - attempt.started > TAKEOVER_WAIT_MAX {
+            return Err(StepError::Refused(format!(
+                "{message}, and the takeover has waited for {} seconds: see `seachange migrate show`",
+                TAKEOVER_WAIT_MAX.as_secs()
+            )));
         }
-        attempt.last_checked = now;
-        debug!(target: CHANGE, change = %attempt.id, "waiting for the rows and events before the fence");
-        match source.handover().await {
-            Ok(record) if record.served_by == ServedBy::Itself => {
-                let reason = "the remaining data was not copied before the hold time expired: see `seachange migrate show`, \
-                     and increase --hold";
-                self.fail(attempt.id, reason.to_owned(), true).await
-            }
-            // The source is no longer fenced for any cluster, and is waiting for confirmation that this cluster has not
-            // taken over.
-            Ok(record) if record.served_by == ServedBy::Undecided && record.other.is_none() => {
-                let reason = "the source lost entries after it was fenced, and is resuming from its remaining data: start the \
-                 takeover again";
-                self.fail(attempt.id, reason.to_owned(), true).await
-            }
-            Ok(_) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Copies the sessions, consumers and timers. Coverage is checked first, and that check is final because nothing
-    /// new is created at the source after the fence.
-    async fn copy_client_state(
-        &self,
-        catalog: &Catalog,
-        id: ChangeId,
-        takeover: &Takeover,
-        source: &Admin,
-    ) -> StepOutcome {
-        if let Some(reason) = coverage::missing(catalog, takeover, source).await? {
-            return self.fail(id, reason, false).await;
-        }
-        let mut after = takeover.last.clone();
-        loop {
-            let page = match ClientStatePage::from_bytes(&source.client_state_page(&after).await?) {
-                Ok(page) => page,
-                Err(error) => {
-                    let reason = format!("cannot decode the client state that the source sent: {error}");
-                    return self.fail(id, reason, false).await;
-                }
-            };
-            let next = page.rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
-            let all = !page.more || next == after;
-            let step = TakeoverStep::Carry {
-                time: page.time,
-                predecessors: page.predecessors,
-                after,
-                rows: page.rows,
-                all,
-            };
-            self.record_step(id, step).await?;
-            if all {
-                return Ok(());
-            }
-            after = next;
-        }
+        debug!(target: CHANGE, change = %attempt.id, reason = message, "waiting for the verification");
+        self.watch.environment.sleep(TAKEOVER_PAUSE).await;
+        Ok(false)
     }
 
     async fn open(&self, id: ChangeId, fence: Index) -> StepOutcome {
@@ -271,6 +248,11 @@ impl TakeoverDriver {
     }
 
     async fn record_step(&self, change: ChangeId, step: TakeoverStep) -> StepOutcome {
+        self.try_step(change, step).await.map(drop)
+    }
+
+    /// Proposes a step, and returns whether it was applied.
+    async fn try_step(&self, change: ChangeId, step: TakeoverStep) -> Result<bool, StepError> {
         debug!(target: CHANGE, %change, step = %VariantName(&step), "recording a takeover step");
         let body = Body::StepTakeover(StepTakeover { change, step });
         match self.commands.propose(body).await {
@@ -279,17 +261,17 @@ impl TakeoverDriver {
             Ok(Decision::Refused {
                 code: "takeover_invalid",
                 reason,
-            }) => Box::pin(self.fail(change, reason, false)).await,
-            Ok(_) => Ok(()),
-            Err(error) => Err(Stalled(format!("this cluster: {error}"))),
+            }) => Err(StepError::Refused(reason)),
+            Ok(decision) => Ok(!matches!(decision, Decision::Refused { .. })),
+            Err(error) => Err(StepError::Stalled(format!("this cluster: {error}"))),
         }
     }
 
     async fn propose(&self, body: Body) -> StepOutcome {
         match self.commands.propose(body).await {
-            Ok(Decision::Refused { reason, .. }) => Err(Stalled(format!("this cluster: {reason}"))),
+            Ok(Decision::Refused { reason, .. }) => Err(StepError::Stalled(format!("this cluster: {reason}"))),
             Ok(_) => Ok(()),
-            Err(error) => Err(Stalled(format!("this cluster: {error}"))),
+            Err(error) => Err(StepError::Stalled(format!("this cluster: {error}"))),
         }
     }
 
@@ -314,6 +296,25 @@ impl TakeoverDriver {
     }
 }
 
+/// Classifies a failed request before the fence. If the source refused, it is still serving, so the takeover fails. If it
+/// did not respond, its state is unknown, so the request is retried.
+fn source_error(error: Error) -> StepError {
+    match error {
+        Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
+            StepError::Refused(problem.detail)
+        }
+        error => error.into(),
+    }
+}
+
+/// Classifies a failed repair of expiry times.
+fn repair_error(error: super::Error) -> StepError {
+    match error {
+        super::Error::Blocked(reason) => StepError::Refused(reason),
+        error => error.into(),
+    }
+}
+
 fn request(catalog: &Catalog, takeover: &Takeover, id: ChangeId, step: HandoverStepName) -> HandoverRequest {
     HandoverRequest {
         cluster: takeover.plan.cluster.name(),
@@ -326,11 +327,12 @@ fn request(catalog: &Catalog, takeover: &Takeover, id: ChangeId, step: HandoverS
     }
 }
 
-/// Returns an entry that enables the feed of a migrated table, if one is disabled. The feeds are needed to replicate
-/// writes back to the source after the takeover.
+/// Returns an entry that enables the feed of a migrated table, if one is disabled. Unless the migration is verified, the
+/// feeds are needed to replicate writes back to the source after the takeover.
 fn next_feed_to_enable(catalog: &Catalog, takeover: &Takeover) -> Option<Body> {
     catalog
         .migrations_from(takeover.plan.cluster)
+        .filter(|(id, ..)| !catalog.replications.contains_key(id))
         .find_map(|(.., migration)| {
             let application = &migration.plan.application;
             let is_off = |to: &&String| {

@@ -1,0 +1,230 @@
+//! The findings that an operator should know, and that never prevent a takeover.
+
+use client::wire::{ConsumerRecord, SettingRecord};
+use client::{Admin, Error};
+use machine::kafka::is_partition;
+use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::migration::registry::{StateKind, Treatment};
+use machine::{
+    ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
+};
+
+use super::{Assessment, Inventory, accepts, coverage};
+
+/// The properties of the source that only the advice depends on.
+pub(super) struct Context {
+    level: Level,
+    settings: Vec<SettingRecord>,
+    consumers: Vec<ConsumerRecord>,
+}
+
+impl Context {
+    pub async fn fetch(source: &Admin) -> Result<Context, Error> {
+        let (level, settings, consumers) = futures::try_join!(source.level(), source.settings(), source.consumers())?;
+        Ok(Context {
+            level: Level(level.level),
+            settings: settings.settings,
+            consumers: consumers.consumers,
+        })
+    }
+}
+
+/// Returns the advice. `decisive` are the findings that decide whether the takeover proceeds.
+pub(super) fn findings(
+    assessment: Assessment<'_>,
+    source: &Inventory,
+    context: &Context,
+    decisive: &[Finding],
+) -> Vec<Finding> {
+    let mut findings = unmatched_names(assessment, source, decisive);
+    findings.extend(missing_applications(assessment, source));
+    findings.extend(context.consumers.iter().filter_map(|it| consumer(assessment, it)));
+    findings.extend(context.settings.iter().filter_map(|it| setting(assessment, it)));
+    for (id, migration) in assessment.following() {
+        let name = &migration.plan.application;
+        let reasons = revert_obstacles(assessment, id, migration, source).into_iter();
+        findings.extend(reasons.map(|reason| {
+            let message = format!("the switch cannot be reverted for {name}: {reason}");
+            Finding::new(Finding::NO_REVERT, FindingStatus::Warning, name, message)
+        }));
+        findings.extend(unverified(assessment, id, migration, context.level));
+    }
+    findings.extend(lower_levels(assessment, context.level));
+    findings.extend(StateKind::ALL.iter().filter_map(|kind| match kind.treatment() {
+        Treatment::Local(reason) => {
+            let message = format!("not copied: {} ({reason})", kind.name());
+            Some(Finding::new("local_state", FindingStatus::Note, "", message))
+        }
+        Treatment::Moved { .. } => None,
+    }));
+    findings
+}
+
+fn unmatched_names(assessment: Assessment<'_>, source: &Inventory, decisive: &[Finding]) -> Vec<Finding> {
+    let is_used = |name: &String| {
+        let mut accepted = decisive.iter().filter(|it| it.status == FindingStatus::Accepted);
+        let is_missing = source.active_version(name).is_some() && assessment.catalog.active_version(name).is_none();
+        is_missing || accepted.any(|finding| accepts(name, finding))
+    };
+    let finding = |name: &String| {
+        let message = format!("the excluded name {name:?} matches nothing that currently stays behind");
+        Finding::new("unmatched_name", FindingStatus::Warning, name, message)
+    };
+    let names = assessment.plan.excluded.iter();
+    names.filter(|name| !is_used(name)).map(finding).collect()
+}
+
+/// Reports the applications that this cluster lacks. Their tables and streams are separate findings.
+fn missing_applications(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
+    let names = source.active().map(|(application, _)| &application.name);
+    let names = names.filter(|name| *name != DOCUMENTS && assessment.catalog.active_version(name).is_none());
+    let finding = |name: &String| {
+        let message =
+            format!("application {name} is not installed at the destination, so its commands fail after the switch");
+        Finding::new("missing_application", FindingStatus::Warning, name, message)
+    };
+    names.map(finding).collect()
+}
+
+fn consumer(assessment: Assessment<'_>, consumer: &ConsumerRecord) -> Option<Finding> {
+    let ConsumerRecord { stream, name, .. } = consumer;
+    if is_partition(stream) || consumer.end == 0 || coverage::is_copied(assessment, stream) {
+        return None;
+    }
+    let message = format!(
+        "consumer {name} loses its position, because stream {stream} stays behind. It continues in the destination's own \
+         stream (unread events at the source: {})",
+        consumer.lag
+    );
+    Some(Finding::new("reset_consumer", FindingStatus::Warning, stream, message).with_count(consumer.lag))
+}
+
+fn setting(assessment: Assessment<'_>, record: &SettingRecord) -> Option<Finding> {
+    let (name, known) = (&record.name, Setting::named(&record.name));
+    let own = known.and_then(|setting| assessment.catalog.setting(setting));
+    if own == record.value || known == Some(Setting::RollingSince) {
+        return None;
+    }
+    let [theirs, ours] = [record.value, own].map(|value| value.map_or("unset".to_owned(), |value| value.to_string()));
+    let message = format!("setting {name} is {theirs} at the source and {ours} at the destination, and is not copied");
+    Some(Finding::new("different_setting", FindingStatus::Warning, name, message))
+}
+
+/// Returns the reasons why the source cannot replicate a migration's rows back after the takeover.
+fn revert_obstacles(
+    assessment: Assessment<'_>,
+    id: ChangeId,
+    migration: &Migration,
+    source: &Inventory,
+) -> Vec<String> {
+    let plan = &migration.plan;
+    match assessment.catalog.replications.get(&id) {
+        Some(replication) => replication.mapping.reverse(&plan.tables).err().unwrap_or_default(),
+        None => feed_obstacles(assessment, plan, source),
+    }
+}
+
+fn feed_obstacles(assessment: Assessment<'_>, plan: &PlanMigration, source: &Inventory) -> Vec<String> {
+    let obstacle = |table: &MigrationTable| {
+        if !table.command.is_empty() {
+            return Some(format!("table {} is imported through a command", table.from));
+        }
+        let lacks_inverse = table.program.is_empty() != table.undo.is_empty();
+        lacks_inverse.then(|| format!("the transform of table {} has no inverse", table.from))
+    };
+    let mut reasons: Vec<String> = plan.tables.iter().filter_map(obstacle).collect();
+    let has_transform = (source.applications.iter()).any(|it| it.name == TRANSFORM && it.in_force.is_some());
+    if !has_transform && plan.tables.iter().any(|table| !table.undo.is_empty()) {
+        reasons.push(format!(
+            "the source lacks the application {TRANSFORM}, which runs the inverse"
+        ));
+    }
+    let name = &plan.application;
+    let own = assessment.catalog.active_version(name).map(|own| own.manifest.version);
+    let theirs = source.active_version(name).map(|it| Version(it.manifest.version));
+    if let Some((own, _)) = own
+        .zip(theirs)
+        .filter(|(own, theirs)| name != DOCUMENTS && own > theirs)
+    {
+        reasons.push(format!("the source must first be upgraded to version {own}"));
+    }
+    reasons
+}
+
+/// Reports the checks that a migration cannot provide.
+fn unverified(assessment: Assessment<'_>, id: ChangeId, migration: &Migration, source: Level) -> Vec<Finding> {
+    let (catalog, name) = (assessment.catalog, &migration.plan.application);
+    let commands = migration.plan.tables.iter().filter(|table| !table.command.is_empty());
+    let commands = commands.map(|MigrationTable { from, command, .. }| {
+        let message =
+            format!("table {name}.{from} is imported through command {command}, whose writes are not verified");
+        Finding::new(
+            "unverified_command",
+            FindingStatus::Unverified,
+            format!("{name}.{from}"),
+            message,
+        )
+    });
+    let mut findings: Vec<Finding> = commands.collect();
+    if catalog.replications.contains_key(&id) {
+        return findings;
+    }
+    let required = Feature::VerifiedMigrations.level();
+    let cause = if source < required {
+        format!("the source is at level {source}")
+    } else if catalog.cluster.level < required {
+        format!("the destination is at level {}", catalog.cluster.level)
+    } else {
+        format!("migration {id} began below level {required}")
+    };
+    let message = format!(
+        "the rows of {name} are not verified with digests, because {cause}. Rows that exist only at the destination are not \
+         detected, and moves between versions do not run. Use `seachange migrate compare {id}`"
+    );
+    findings.push(Finding::new(
+        "unverified_rows",
+        FindingStatus::Unverified,
+        name,
+        message,
+    ));
+    if source < required {
+        let message = format!(
+            "the source's feeds omit a change of an expiry time alone. The switch reads the rows of {name} that expire at the \
+             destination again: {} per table before the fence, and {} after it. An expiry time that the source gave to a \
+             permanent row without writing it is not copied",
+            crate::limits::TAKEOVER_EXPIRIES_MAX,
+            crate::limits::TAKEOVER_EXPIRIES_FENCED_MAX,
+        );
+        findings.push(Finding::new(
+            "unverified_expiry",
+            FindingStatus::Unverified,
+            name,
+            message,
+        ));
+    }
+    findings
+}
+
+/// Reports the guarantees that require level 3 in one of the clusters.
+fn lower_levels(assessment: Assessment<'_>, source: Level) -> Vec<Finding> {
+    let (own, required) = (assessment.catalog.cluster.level, Feature::VerifiedMigrations.level());
+    let (cluster, level, when) = if own < required {
+        ("destination", own, "the switch")
+    } else if source < required {
+        ("source", source, "a revert")
+    } else {
+        return Vec::new();
+    };
+    let effects = [
+        ("index_order", format!("context.index() can go backwards at {when}")),
+        (
+            "kafka_clients",
+            "Kafka clients may not be redirected, and their producer state and group members stay behind".to_owned(),
+        ),
+    ];
+    let finding = |(code, effect)| {
+        let message = format!("{effect}, because the {cluster} is at level {level}");
+        Finding::new(code, FindingStatus::Unverified, "", message)
+    };
+    effects.into_iter().map(finding).collect()
+}

@@ -1,0 +1,153 @@
+//! Lists what prevents a takeover, and what it leaves behind, changes or cannot verify.
+//!
+//! The dry run, the request that plans a takeover, and the driver's checks before and after the fence all use this list.
+
+mod advice;
+mod coverage;
+mod inventory;
+mod manifests;
+mod rows;
+
+use std::sync::Arc;
+
+use client::{Admin, Error};
+use environment::Environment;
+use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::{Catalog, Migration, PlanTakeover};
+
+pub(super) use self::inventory::Inventory;
+use crate::migration::remote::observer;
+
+/// The code of a topic that stays behind.
+const TOPIC: &str = "topic";
+
+/// A takeover, as seen in this cluster's catalog.
+#[derive(Clone, Copy)]
+pub(super) struct Assessment<'a> {
+    pub catalog: &'a Catalog,
+    pub plan: &'a PlanTakeover,
+    /// Whether the takeover has been planned. Planning copies the source's new tables and rules, so that a later
+    /// difference in them prevents the takeover.
+    pub is_planned: bool,
+}
+
+/// Returns all findings for a takeover that has not been planned yet.
+pub(crate) async fn dry_run(
+    environment: &Environment,
+    catalog: Arc<Catalog>,
+    plan: PlanTakeover,
+) -> Result<Vec<Finding>, String> {
+    all_findings(environment, &catalog, &plan)
+        .await
+        .map_err(|error| match error {
+            Error::Unavailable(reason) => reason,
+            error => error.to_string(),
+        })
+}
+
+async fn all_findings(
+    environment: &Environment,
+    catalog: &Catalog,
+    plan: &PlanTakeover,
+) -> Result<Vec<Finding>, Error> {
+    let source = observer(environment, &plan.from)?;
+    let assessment = Assessment {
+        catalog,
+        plan,
+        is_planned: false,
+    };
+    let (inventory, context) = futures::try_join!(assessment.inventory(&source), advice::Context::fetch(&source))?;
+    let obstacle = catalog.takeover_obstacle(plan);
+    let obstacle = obstacle.map(|reason| Finding::new("not_ready", FindingStatus::Blocked, "", reason));
+    let mut findings = Vec::from_iter(obstacle);
+    findings.extend(assessment.findings(&inventory));
+    let advice = advice::findings(assessment, &inventory, &context, &findings);
+    findings.extend(advice);
+    findings.sort_by_key(|finding| finding.status);
+    Ok(findings)
+}
+
+impl<'a> Assessment<'a> {
+    /// Reads the inventory of a source that is not fenced.
+    pub async fn inventory(self, source: &Admin) -> Result<Inventory, Error> {
+        let mut migrations = self.catalog.migrations_from(self.plan.cluster);
+        let is_verified = migrations.any(|(id, ..)| self.catalog.replications.contains_key(&id));
+        Inventory::fetch(source, is_verified).await
+    }
+
+    /// Returns the findings that decide whether the takeover proceeds.
+    pub fn findings(self, source: &Inventory) -> Vec<Finding> {
+        let mut findings = manifests::findings(self, source);
+        findings.extend(coverage::findings(self, source));
+        findings.extend(rows::incomplete_digests(self, source));
+        findings.extend(rows::findings(self));
+        self.with_acceptance(findings)
+    }
+
+    /// Returns the findings that change as rows arrive. They do not require a request to the source.
+    pub fn row_findings(self) -> Vec<Finding> {
+        self.with_acceptance(rows::findings(self))
+    }
+
+    fn with_acceptance(self, mut findings: Vec<Finding>) -> Vec<Finding> {
+        for finding in &mut findings {
+            let prevents = matches!(finding.status, FindingStatus::Blocked | FindingStatus::Loss);
+            if prevents && self.plan.excluded.iter().any(|name| accepts(name, finding)) {
+                finding.status = FindingStatus::Accepted;
+            }
+        }
+        findings
+    }
+
+    /// Returns whether the plan excludes a table or stream, by its own name or by that of its application.
+    pub fn excludes(self, name: &str) -> bool {
+        self.plan.excluded.iter().any(|excluded| covers(excluded, name))
+    }
+
+    /// Returns the migrations that follow an application of the source.
+    fn following(self) -> impl Iterator<Item = (machine::ChangeId, &'a Migration)> {
+        let migrations = self.catalog.migrations_from(self.plan.cluster);
+        let migrations = migrations.map(|(id, _, migration)| (id, migration));
+        migrations.filter(|(_, migration)| migration.plan.follow && !migration.plan.is_for_topics())
+    }
+}
+
+/// Returns whether an excluded name accepts a finding.
+fn accepts(excluded: &str, finding: &Finding) -> bool {
+    match finding.code {
+        // A dot in a topic's name does not separate an application's name.
+        TOPIC => excluded == finding.name,
+        _ => !finding.name.is_empty() && covers(excluded, &finding.name),
+    }
+}
+
+/// Returns whether `excluded` is `name`, which has the form `APP[.TABLE[:ROWS]]`, or names its table or application.
+fn covers(excluded: &str, name: &str) -> bool {
+    let before = |separator| name.split(separator).next();
+    [Some(name), before(':'), before('.')].contains(&Some(excluded))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_accepts_only_its_own_losses() {
+        let loss = |code, name: &str| Finding::new(code, FindingStatus::Loss, name, String::new());
+        for (excluded, finding, expected) in [
+            ("shop", loss("filtered_rows", "shop.orders:filtered"), true),
+            ("shop.orders", loss("filtered_rows", "shop.orders:filtered"), true),
+            (
+                "shop.orders:skipped",
+                loss("filtered_rows", "shop.orders:filtered"),
+                false,
+            ),
+            ("shop.orders:filtered", loss("table", "shop.orders"), false),
+            ("shop.timers", loss("stream", "shop.timers.failed"), false),
+            ("shop", loss(TOPIC, "shop.orders"), false),
+            ("", loss("blocked_row", ""), false),
+        ] {
+            assert_eq!(accepts(excluded, &finding), expected, "{excluded:?}, {finding:?}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Finds the rows of migrated tables that stay behind, differ, or exist only in this cluster.
+
+use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::migration::model::replication::{Replication, ReplicationVerdict};
+use machine::{ChangeId, Migration};
+
+use super::{Assessment, Inventory};
+
+pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (id, migration) in assessment.following() {
+        let replication = assessment.catalog.replications.get(&id);
+        findings.extend(left_out(migration, replication));
+        let stuck = migration.plan.tables.iter().zip(&migration.tables);
+        findings.extend(stuck.filter(|(_, progress)| progress.stuck.is_some()).map(|(spec, _)| {
+            let table = &spec.from;
+            let message = format!("a row of table {table} cannot be imported: see `seachange migrate show {id}`");
+            Finding::new("blocked_row", FindingStatus::Blocked, "", message)
+        }));
+        if let Some(replication) = replication {
+            findings.extend(verdict(id, &migration.plan.application, &replication.verdict));
+            findings.extend(target_only(&migration.plan.application, replication));
+        }
+    }
+    findings
+}
+
+/// Reports the applications whose digests the source is still computing.
+pub(super) fn incomplete_digests(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
+    let verified = assessment.following();
+    let verified = verified.filter(|(id, _)| assessment.catalog.replications.contains_key(id));
+    let is_incomplete = |name: &&String| (source.journals.iter()).any(|it| it.application == **name && !it.has_digests);
+    let names = verified.map(|(_, migration)| &migration.plan.application);
+    let finding = |name: &String| {
+        let message = format!("the source is still computing the digests of {name}");
+        Finding::new("incomplete_digests", FindingStatus::Waiting, name, message)
+    };
+    names.filter(is_incomplete).map(finding).collect()
+}
+
+/// Reports the filtered and skipped rows.
+fn left_out(migration: &Migration, replication: Option<&Replication>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (position, (spec, progress)) in migration.plan.tables.iter().zip(&migration.tables).enumerate() {
+        let table = format!("{}.{}", migration.plan.application, spec.from);
+        // A feed has one count for both causes, which includes the changes of such rows.
+        let (filtered, skipped, unit) = match replication.and_then(|replication| replication.sources.get(position)) {
+            Some(source) => (source.filtered, source.skipped, "rows"),
+            None if spec.program.is_empty() => (0, progress.left_out, "rows and changes"),
+            None => (progress.left_out, 0, "rows and changes"),
+        };
+        let causes = [
+            ("filtered_rows", "filtered", filtered),
+            ("skipped_rows", "skipped", skipped),
+        ];
+        for (code, cause, count) in causes.into_iter().filter(|(.., count)| *count > 0) {
+            let message = format!("{cause} {unit} of table {table} stay behind: {count}");
+            findings
+                .push(Finding::new(code, FindingStatus::Loss, format!("{table}:{cause}"), message).with_count(count));
+        }
+    }
+    findings
+}
+
+fn verdict(id: ChangeId, application: &str, verdict: &ReplicationVerdict) -> Vec<Finding> {
+    match verdict {
+        ReplicationVerdict::Equal { .. } => Vec::new(),
+        ReplicationVerdict::Pending => {
+            let message = format!("migration {id} has not verified the rows of {application} yet");
+            vec![Finding::new(
+                "pending_verification",
+                FindingStatus::Waiting,
+                application,
+                message,
+            )]
+        }
+        ReplicationVerdict::Different { index, tables } => {
+            let finding = |table: &String| {
+                let name = format!("{application}.{table}");
+                let message = format!(
+                    "table {name} differs between the clusters as of source entry {index}: repair it with `seachange migrate \
+                     resume {id} --resync`"
+                );
+                Finding::new("different_digests", FindingStatus::Blocked, name, message)
+            };
+            tables.iter().map(finding).collect()
+        }
+    }
+}
+
+fn target_only(application: &str, replication: &Replication) -> Vec<Finding> {
+    let tables = replication.targets.iter();
+    let tables = tables.map(|(table, target)| (format!("{application}.{table}"), target.target_only.rows));
+    let finding = |(name, count): (String, u64)| {
+        let message =
+            format!("rows of table {name} that exist only at the destination become visible to clients: {count}");
+        Finding::new("target_only_rows", FindingStatus::Warning, name, message).with_count(count)
+    };
+    tables.filter(|(_, count)| *count > 0).map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::Index;
+    use machine::migration::model::assessment::refusal;
+
+    use super::*;
+
+    #[test]
+    fn different_digests_name_their_tables() {
+        let different = ReplicationVerdict::Different {
+            index: Index(9),
+            tables: vec!["accounts".into(), "owners".into()],
+        };
+        let reason = refusal(&verdict(ChangeId(4), "ledger", &different)).unwrap();
+        assert!(
+            reason.contains("ledger.accounts") && reason.contains("ledger.owners"),
+            "{reason}"
+        );
+        let pending = verdict(ChangeId(4), "ledger", &ReplicationVerdict::Pending);
+        assert_eq!((pending[0].status, refusal(&pending)), (FindingStatus::Waiting, None));
+    }
+}
