@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Code, Planned, StepTaken, TakeoverList, TakeoverRecord, TakeoverRequest};
+use client::wire::{Code, Planned, StepTaken, TakeoverDryRun, TakeoverList, TakeoverRecord, TakeoverRequest};
 use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
 
 use super::{handover, service};
@@ -11,6 +11,9 @@ use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::service::{Api, Call, RequestContext, Written};
+
+/// The form of a takeover request, for error messages.
+const FORM: &str = "{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}";
 
 problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
@@ -48,8 +51,8 @@ pub(crate) async fn list(api: Api) -> Result<Json<TakeoverList>, ApiError> {
 /// Take over from another cluster
 ///
 /// Takes over all clients of the source cluster, with everything that they have written. Every table and stream must
-/// already be migrated and followed, or be excluded by name. Otherwise the change is aborted, and reports what is
-/// missing. The source cluster pauses briefly, and then forwards requests to this cluster.
+/// already be migrated and followed, and any loss must be accepted by name in `leave_behind`. Otherwise the request fails
+/// without changing anything. The source cluster pauses briefly, and then forwards requests to this cluster.
 #[utoipa::path(
     post, path = "/v1/takeovers", tag = "migrations", operation_id = "take_over",
     request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
@@ -57,8 +60,22 @@ pub(crate) async fn list(api: Api) -> Result<Json<TakeoverList>, ApiError> {
 )]
 pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) -> Result<Written<Planned>, ApiError> {
     let request = api.buffer_json(request, "a takeover").await?;
-    let input: TakeoverRequest = request.parse_json("{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
+    let input: TakeoverRequest = request.parse_json(FORM)?;
     service::plan_takeover(&api, &context, Call { input, request }).await
+}
+
+/// Check a takeover without starting it
+///
+/// Lists what `POST /v1/takeovers` would leave behind, change or refuse, what it cannot verify, and whether it could be
+/// reverted. Neither cluster is modified.
+#[utoipa::path(
+    post, path = "/v1/takeovers/dry-run", tag = "migrations", operation_id = "dry_run_takeover",
+    request_body(content = TakeoverRequest, description = "The takeover, as for `POST /v1/takeovers`.", example = json!({"from": ["127.0.0.1:8070"]})),
+    responses((status = 200, description = "The findings.", body = TakeoverDryRun), ControlProblems),
+)]
+pub(crate) async fn dry_run(api: Api, request: Request) -> Result<Json<TakeoverDryRun>, ApiError> {
+    let input = api.buffer_json(request, "a takeover").await?.parse_json(FORM)?;
+    Ok(Json(service::dry_run_takeover(&api, input).await?))
 }
 
 /// Force a takeover from a lost cluster

@@ -1,0 +1,74 @@
+//! `seachange migrate switch --dry-run` and `revert --dry-run`: list what a takeover would leave behind or change.
+
+use client::Admin;
+use client::wire::{Code, TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus, TakeoverRequest};
+
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Prints the findings of the cluster that would take over, and fails if it would refuse.
+pub(super) async fn run(admin: &Admin, request: &TakeoverRequest, cluster: &ClusterFlags) -> anyhow::Result<()> {
+    let Some(dry_run) = fetch(admin, request).await? else {
+        let what = "the cluster that would take over does not support a dry run";
+        let remedy = "Upgrade it to release 0.3.0 or later. Nothing was changed.";
+        return Err(CliError::failed(what, remedy).with_code(Code::NotFound.name()).into());
+    };
+    if cluster.json {
+        output::json(&dry_run)?;
+    } else {
+        let row = |finding: &TakeoverFinding| {
+            [
+                finding.status.to_string(),
+                finding.name.clone(),
+                finding.message.clone(),
+            ]
+        };
+        output::line(output::table(
+            ["STATUS", "NAME", "FINDING"],
+            dry_run.findings.iter().map(row),
+        ))?;
+        output::line(if dry_run.can_revert {
+            "The switch could be reverted."
+        } else {
+            "The switch could NOT be reverted."
+        })?;
+    }
+    if dry_run.ready {
+        output::progress("The switch would be accepted. Nothing was changed.");
+        return Ok(());
+    }
+    let losses = with_status(&dry_run, &[TakeoverFindingStatus::Loss]);
+    let flags: Vec<_> = losses
+        .map(|loss| format!("--exclude {}", output::one_line(&loss.name)))
+        .collect();
+    let remedy = if flags.is_empty() {
+        "Resolve the findings that are marked as blocked.".to_owned()
+    } else {
+        format!("Resolve the findings, or accept each loss by name: {}", flags.join(" "))
+    };
+    let error = CliError::failed("the switch would be refused", remedy);
+    Err(error.with_code(Code::ChangeRefused.name()).into())
+}
+
+/// Returns `None` if the cluster runs a release without dry runs.
+pub(super) async fn fetch(admin: &Admin, request: &TakeoverRequest) -> Result<Option<TakeoverDryRun>, client::Error> {
+    match admin.dry_run_takeover(request).await {
+        Err(error) if matches!(error.code(), Code::NotFound | Code::MethodNotAllowed) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Writes the findings that have one of these statuses to standard error.
+pub(super) fn report(dry_run: &TakeoverDryRun, statuses: &[TakeoverFindingStatus]) {
+    for finding in with_status(dry_run, statuses) {
+        output::progress(format!("{}: {}", finding.status, output::one_line(&finding.message)));
+    }
+}
+
+fn with_status<'a>(
+    dry_run: &'a TakeoverDryRun,
+    statuses: &'a [TakeoverFindingStatus],
+) -> impl Iterator<Item = &'a TakeoverFinding> {
+    (dry_run.findings.iter()).filter(|finding| statuses.contains(&finding.status))
+}
