@@ -1,25 +1,18 @@
-//! `seachange migrate compare`: compares the digests of key ranges in both clusters, and then the rows of the ranges
-//! that differ.
+//! Finds the rows of a table that differ between two clusters. It compares the digests of key ranges, and then the rows
+//! of the ranges that differ.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use client::wire::{
-    Code, Consistency, MigrationRecord, MigrationTableRecord, RangeDigest, RangeParameters, Row, RowsParameters,
-};
+use client::wire::{Code, Consistency, RangeDigest, RangeParameters, Row, RowsParameters};
 use client::{Admin, Error};
 use environment::Environment;
 
-use super::remote::Remote;
-use crate::cli::connection::ClusterFlags;
-use crate::cli::exit::CliError;
-use crate::cli::output;
-
 /// The maximum number of differing rows that are rechecked. A row that just changed in the source may still be in
 /// transit.
-const DIFFERENT_MAX: usize = 1000;
+pub(super) const DIFFERENT_MAX: usize = 1000;
 /// The number of rechecks.
 const RECHECKS: usize = 10;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(300);
@@ -27,7 +20,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(300);
 const PAGE_ROWS: usize = 1000;
 
 /// A reader of a table in one of the clusters, in key order.
-struct Side<'a> {
+pub(super) struct Side<'a> {
     admin: &'a Admin,
     application: &'a str,
     table: &'a str,
@@ -38,7 +31,27 @@ struct Side<'a> {
     until: Option<String>,
 }
 
-impl Side<'_> {
+/// The result of comparing one table.
+pub(super) struct Compared {
+    /// The number of rows that were compared.
+    pub rows: u64,
+    pub different: Vec<Bytes>,
+    /// Whether the comparison ended early, after [`DIFFERENT_MAX`] differences.
+    pub is_truncated: bool,
+}
+
+impl<'a> Side<'a> {
+    pub fn new(admin: &'a Admin, application: &'a str, table: &'a str) -> Self {
+        Side {
+            admin,
+            application,
+            table,
+            page: VecDeque::new(),
+            next: None,
+            until: None,
+        }
+    }
+
     /// Returns the next row without consuming it.
     async fn peek(&mut self) -> anyhow::Result<Option<&Row>> {
         while self.page.is_empty() && self.next != Some(None) {
@@ -92,57 +105,24 @@ impl Side<'_> {
     }
 }
 
-pub(super) async fn run(
-    target: &Admin,
-    migration: &MigrationRecord,
-    cluster: &ClusterFlags,
-    remote: &Remote,
+/// Compares the documents of a table in both clusters.
+pub(super) async fn compare<'s>(
+    mut ours: Side<'s>,
+    mut theirs: Side<'s>,
     environment: &Environment,
-) -> anyhow::Result<()> {
-    let is_transformed = |table: &MigrationTableRecord| table.program.is_some() || table.command.is_some();
-    if migration.tables.iter().all(is_transformed) {
-        let remedy = "Compare some rows of both clusters manually (`seachange get`).";
-        let what = "nothing was compared: every table is transformed by a program or a command";
-        return Err(CliError::failed(what, remedy).into());
+) -> anyhow::Result<Compared> {
+    let (rows, mut different) = compare_ranges(&mut ours, &mut theirs).await?;
+    let is_truncated = different.len() > DIFFERENT_MAX;
+    if is_truncated {
+        different.truncate(DIFFERENT_MAX);
+    } else {
+        different = settle(&ours, &theirs, different, environment).await?;
     }
-    let source = remote.cluster(target, &migration.cluster, &migration.from).await?;
-    let (mut rows, mut different) = (0, 0);
-    for table in &migration.tables {
-        if is_transformed(table) {
-            output::progress(format!(
-                "skipping table {}: it is transformed by a program or a command",
-                table.to
-            ));
-            continue;
-        }
-        let side = |admin, table| Side {
-            admin,
-            application: &migration.application,
-            table,
-            page: VecDeque::new(),
-            next: None,
-            until: None,
-        };
-        let (mut ours, mut theirs) = (side(target, &table.to), side(&source, &table.from));
-        let (compared, suspects) = compare_ranges(&mut ours, &mut theirs).await?;
-        rows += compared;
-        for key in settle(&ours, &theirs, suspects, environment).await? {
-            different += 1;
-            let line = serde_json::json!({"table": table.to, "key": String::from_utf8_lossy(&key)});
-            cluster.print(&line, format!("{}\t{}", table.to, output::text(&key)))?;
-        }
-    }
-    let rows = output::grouped(rows);
-    match different {
-        0 if cluster.json => Ok(()),
-        0 => output::line(format!("{rows} rows are identical in both clusters.")),
-        count => {
-            let what = format!("{count} of {rows} rows differ");
-            let remedy = "Start another migration to copy missing or outdated rows; delete the rows that exist only in this \
-                 cluster.";
-            Err(CliError::failed(what, remedy).into())
-        }
-    }
+    Ok(Compared {
+        rows,
+        different,
+        is_truncated,
+    })
 }
 
 /// Compares both tables range by range, and reads rows only if the digests differ. Returns the number of rows, and the
@@ -168,8 +148,8 @@ async fn compare_ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyho
             rows += read_suspects(ours, theirs, &mut suspects).await?;
         }
         match range.next {
-            Some(next) => from = Some(next),
-            None => return Ok((rows, suspects)),
+            Some(next) if suspects.len() <= DIFFERENT_MAX => from = Some(next),
+            _ => return Ok((rows, suspects)),
         }
     }
 }
@@ -208,10 +188,7 @@ async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mu
             suspects.push(key);
         }
         if suspects.len() > DIFFERENT_MAX {
-            let what = format!("more than {DIFFERENT_MAX} of the first {rows} rows differ");
-            let remedy =
-                "Wait until the migration has copied all of them (`seachange migrate show`), and compare again.";
-            return Err(CliError::failed(what, remedy).into());
+            return Ok(rows);
         }
     }
 }
