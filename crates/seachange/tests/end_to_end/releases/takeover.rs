@@ -1,11 +1,13 @@
 //! Takeovers between a cluster of 0.2.0 and a cluster of this version, at different levels.
 
-use client::{Http, HttpRequest, Options};
+use client::wire::TakeoverFindingStatus;
+use client::{Admin, Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
 use super::{V0_2_0, becomes_true, install, ok};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
+use crate::switch::verification::{dry_run, findings};
 use crate::timers::Alarm;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,6 +107,44 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     assert!(refusal.contains("seachange app timers failed alarm"), "{refusal}");
     source.ok(&["app", "timers", "cancel", "alarm", "1"]);
     target.ok(&switch);
+    green.stop().await;
+    blue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn takeover_from_0_2_0_keeps_files() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let blue = start_cluster(&old, 1, &[], &environment).await;
+    let green = start_cluster(program(), 1, &[], &environment).await;
+    install(&old, &blue, "resources-2");
+    install(program(), &green, "resources-2");
+    let (source, target, from) = (CommandLine::of(&blue), CommandLine::of(&green), blue.nodes()[0].http());
+    source.ok(&["send", "resources", "import", r#"[{"id":"db","kind":"server"}]"#]);
+    let admin = Admin::new(environment, Options::new(blue.addresses())).unwrap();
+    let file = admin.store_blob("resources", "image/png", "attached").await.unwrap();
+    admin.store_blob("resources", "image/png", "abandoned").await.unwrap();
+    target.ok(&["migrate", "start", "--from", from, "--app", "resources", "--follow"]);
+    // This clears the expiry time of the file's chunk, without a record in the feed.
+    source.ok(&[
+        "send",
+        "resources",
+        "attach",
+        &json!({"id": "db", "file": file}).to_string(),
+    ]);
+
+    let switch = ["migrate", "switch", "--from", from];
+    let report = dry_run(&target, 0, &switch);
+    let unverified = findings(&report, TakeoverFindingStatus::Unverified);
+    let codes: Vec<_> = unverified.iter().map(|(code, ..)| *code).collect();
+    assert_eq!(
+        codes,
+        ["unverified_rows", "unverified_expiry", "index_order", "kafka_clients"]
+    );
+    target.ok(&switch);
+    let chunks = target.ok(&["watch", "resources", "pieces", "--once", "--json"]);
+    let counts = ["\"key", "\"expires_at_ms\""].map(|field| chunks.matches(field).count());
+    assert_eq!(counts, [2, 1], "{chunks}");
     green.stop().await;
     blue.stop().await;
 }

@@ -8,7 +8,7 @@ use super::{POLL_INTERVAL, ledgers, put};
 use crate::binary::{CommandLine, cluster};
 
 /// Two clusters with an HTTP client each. The first has the collections `books` and `notes`.
-async fn clusters() -> [(LocalCluster, Http); 2] {
+pub async fn clusters() -> [(LocalCluster, Http); 2] {
     let start = async || {
         let (cluster, environment) = cluster(1).await;
         let http = Http::new(environment, Options::new(cluster.addresses())).unwrap();
@@ -22,18 +22,23 @@ async fn clusters() -> [(LocalCluster, Http); 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dropped_collection_blocks_the_switch() {
+async fn switch_drops_only_collections_that_it_created() {
     let [(blue, old), (green, new)] = clusters().await;
     let (line, from) = (CommandLine::of(&green), &blue.addresses()[0]);
+    put(&old, "drafts/documents/x", json!({})).await.unwrap();
+    put(&new, "books/documents/own", json!({})).await.unwrap();
     line.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
     let drop_books = HttpRequest::delete("/v1/collections/books");
     old.send(&drop_books).await.unwrap();
+    old.send(&HttpRequest::delete("/v1/collections/drafts")).await.unwrap();
     let switch = ["migrate", "switch", "--from", from];
     let refusal = line.fails(1, &switch);
     assert!(refusal.contains("DELETE /v1/collections/books"), "{refusal}");
 
     new.send(&drop_books).await.unwrap();
     line.ok(&switch);
+    let drafts = new.send(&HttpRequest::get("/v1/collections/drafts")).await;
+    assert_eq!(drafts.unwrap_err().code(), client::wire::Code::UnknownTable);
     put(&new, "notes/documents/y", json!({"at": "green"})).await.unwrap();
     line.ok(&["migrate", "revert"]);
     let note = CommandLine::of(&blue).ok(&["get", "documents", "notes", "y", "--here"]);

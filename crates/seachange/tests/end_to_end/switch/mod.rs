@@ -1,6 +1,8 @@
 //! Takeovers between clusters, and their reverts, under client load.
 
 mod collections;
+mod conclusion;
+pub mod verification;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
