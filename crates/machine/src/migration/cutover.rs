@@ -75,10 +75,12 @@ impl Machine {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
         let catalog = self.catalog_mut();
+        catalog.continue_indexes_of_successor(index);
         catalog.cluster.service.fences += 1;
         catalog.cluster.service.serving = Serving::Here;
         catalog.cluster.service.successors.clear();
-        for other in others.keys() {
+        for (other, addresses) in others {
+            catalog.update_relative(*other, index, |relative| relative.addresses.clone_from(addresses));
             super::end_from(catalog, *other, (index, time));
         }
         Ok(())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Pending, SubmitError};
+use crate::migration::model::assessment::Finding;
 use crate::{Catalog, ClusterId, FaultTolerance, Index, Level, NodeId, PlanMembers, StateDigest, Term};
 
 /// A node's Raft role.
@@ -93,9 +94,65 @@ pub enum ProblemKind {
     SuccessorUnavailable,
     /// Neither cluster serves, because a cutover is undecided or the clusters disagree about its outcome.
     CutoverIncomplete,
+    /// A migration cannot read from its source.
+    MigrationStalled,
+    /// A migration is far behind its source.
+    MigrationLagging,
+    /// A migration's digests differ from those of its source.
+    MigrationDiverged,
+    /// A cluster that is expected to copy data from this one has not been heard from.
+    MigrationTargetSilent,
+    /// The previous cluster has no reverse migration, although the takeover is not finalized.
+    RevertUnavailable,
+    /// A takeover is finalized, but the previous cluster's reverse migrations could not be stopped.
+    FinalizeIncomplete,
+    /// Two clusters accept writes, although one has taken over from the other.
+    SplitBrain,
+}
+
+/// The findings of one cluster's leader that concern another cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PeerReport {
+    /// The applications that the reporting cluster is copying from the other one.
+    pub applications: Vec<String>,
+    pub problems: Vec<Problem>,
+}
+
+impl PeerReport {
+    /// Builds a report from pairs of a code and a message. Problems with unknown codes are dropped.
+    #[must_use]
+    pub fn from_codes(applications: Vec<String>, problems: impl Iterator<Item = (String, String)>) -> PeerReport {
+        let problems = problems.filter_map(|(code, message)| {
+            let (kind, _) = ProblemKind::SHARED.iter().find(|(_, known)| *known == code)?;
+            Some(kind.with(message))
+        });
+        PeerReport {
+            applications,
+            problems: problems.collect(),
+        }
+    }
 }
 
 impl ProblemKind {
+    /// The kinds that concern both clusters of a migration, with their health codes.
+    pub const SHARED: [(ProblemKind, &'static str); 8] = [
+        (ProblemKind::MigrationBlocked, "migration_blocked"),
+        (ProblemKind::MigrationStalled, "migration_stalled"),
+        (ProblemKind::MigrationLagging, "migration_lagging"),
+        (ProblemKind::MigrationDiverged, "migration_diverged"),
+        (ProblemKind::MigrationTargetSilent, "migration_target_silent"),
+        (ProblemKind::RevertUnavailable, "revert_unavailable"),
+        (ProblemKind::FinalizeIncomplete, "finalize_incomplete"),
+        (ProblemKind::SplitBrain, "split_brain"),
+    ];
+
+    /// Returns the code of a kind in [`ProblemKind::SHARED`].
+    #[must_use]
+    pub fn shared_code(self) -> Option<&'static str> {
+        let found = ProblemKind::SHARED.iter().find(|(kind, _)| *kind == self);
+        found.map(|(_, code)| *code)
+    }
+
     #[must_use]
     pub fn with(self, message: String) -> Problem {
         Problem { kind: self, message }
@@ -148,10 +205,20 @@ pub trait Overview: Send + Sync {
     /// Checks that this node's own state allows it to serve requests, and that the node is a voter unless it is meant
     /// to remain a learner. Does not check that a leader is reachable.
     fn readiness(&self) -> Pending<'_, Result<(), NotReady>>;
+    /// Stores the report of the cluster `sender`, and returns this cluster's report for it. Only the leader's reports are
+    /// used. The default is for implementations that hold no state.
+    fn exchange_reports(&self, _sender: ClusterId, _report: PeerReport) -> PeerReport {
+        PeerReport::default()
+    }
     /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
     /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.
     fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>>;
+    /// Lists what a takeover would leave behind, change or refuse, without modifying either cluster. The default is for
+    /// implementations that hold no state.
+    fn assess_takeover(&self, _plan: crate::PlanTakeover) -> Pending<'_, Result<Vec<Finding>, String>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
     /// Waits until this node has applied `index` and its catalog reflects that. Also returns soon after the node stops.
     fn applied(&self, index: Index) -> Pending<'_, ()>;
     /// Waits until it is decided whether this cluster or another one serves the clients. Also returns soon after the

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::system::CATALOG_KEY;
 use crate::log::codec::Codec;
+use crate::migration::model::lineage::Lineage;
 use crate::{
     Catalog, ClusterId, Feature, Level, MemberCatalog, NodeId, RegisterNode, Row, SYSTEM_TABLE, Stage, StateError,
-    Subject, TableId,
+    Subject, TableId, limits,
 };
 
 /// Returns the cluster's level, if this is the row that stores the catalog.
@@ -55,6 +56,9 @@ pub fn restore_row(
     // one, or may have done so since the backup, may be serving.
     let before = std::mem::take(&mut catalog.cluster.service);
     catalog.cluster.service = before.restored(own);
+    if catalog.has(Feature::VerifiedMigrations) {
+        *catalog.lineage = restored_lineage(std::mem::take(&mut catalog.lineage), own);
+    }
     // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {
@@ -64,6 +68,10 @@ pub fn restore_row(
             Subject::Members(_) | Subject::Migration(_) | Subject::Takeover(_) | Subject::Security(_) => Stage::Aborted,
             Subject::Application(_) | Subject::Level(_) => change.stage,
         };
+    }
+    // The readers' positions refer to the old cluster's journals.
+    for journal in catalog.journals.values_mut() {
+        journal.readers.clear();
     }
     if !keeps_tokens && catalog.has(Feature::Access) {
         catalog.cluster.access.forget_tokens();
@@ -78,4 +86,17 @@ pub fn restore_row(
     let level = catalog.cluster.level;
     let document = catalog.to_bytes().into();
     Ok((Row { document, ..row }, Some((node, level))))
+}
+
+/// Returns the lineage of a cluster that is restored from a backup of the cluster `own`. A cluster that takes over from
+/// `own` after the backup recognizes the new cluster by it.
+fn restored_lineage(lineage: Lineage, own: ClusterId) -> Lineage {
+    let mut restored_from = lineage.restored_from;
+    restored_from.push(own);
+    restored_from.drain(..restored_from.len().saturating_sub(limits::SUCCESSORS_MAX));
+    Lineage {
+        index_offset: lineage.index_offset,
+        restored_from,
+        ..Lineage::default()
+    }
 }

@@ -3,18 +3,24 @@
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
 //! source has handed over.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::index_offset::{self, OFFSET_KEY};
 use crate::command::run::replace_row;
+use crate::kafka::CLIENT_STATE_PREFIX as KAFKA;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;
 use crate::tables::model::timers::{self, TIMER_TABLE, key_of};
 use crate::tables::timers::{has_failed, with_failure};
-use crate::{Access, ClientStateRow, Consumer, Row, SessionId, StateError, StateRead, Stop, limits, record};
+use crate::{
+    Access, Catalog, ClientStateRow, ClusterId, Consumer, Consumers, Feature, Offset, Row, SessionId, StateError,
+    StateRead, Stop, limits, record,
+};
 
 /// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
@@ -33,6 +39,29 @@ struct PinnedConsumer {
 }
 record!(PinnedConsumer { consumer, pin });
 
+impl Catalog {
+    /// Resets the consumers in a page of client state whose streams are not copied from `source`. Their offsets refer to
+    /// other events here, so they would skip some. Each takes its position in `own`, or else the start of the stream.
+    pub fn reset_unreplicated_consumers(&self, source: ClusterId, own: &Consumers, rows: &mut [ClientStateRow]) {
+        let copied = self.migrations_from(source).flat_map(|(.., it)| &it.plan.streams);
+        let copied: BTreeSet<&str> = copied.map(String::as_str).collect();
+        for row in rows {
+            let names = row.key.strip_prefix(&[CONSUMER]).and_then(consumer_names);
+            if let Some((stream, name)) = names.filter(|(stream, _)| !copied.contains(stream) && !is_partition(stream))
+                && let Ok(mut pinned) = PinnedConsumer::from_bytes(&row.value)
+            {
+                pinned.consumer.offset = own.get(stream, name).map_or(Offset(0), |consumer| consumer.offset);
+                row.value = pinned.to_bytes().into();
+            }
+        }
+    }
+}
+
+/// Splits the key of a consumer, without its prefix, into the stream and the consumer's name.
+fn consumer_names(key: &[u8]) -> Option<(&str, &str)> {
+    std::str::from_utf8(key).ok()?.split_once('\0')
+}
+
 impl Machine {
     /// Returns a size-limited page of the client state after the key `after`, and whether more follows.
     ///
@@ -45,6 +74,12 @@ impl Machine {
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         let mut page = Page::default();
         let (kind, rest) = after.split_first().unwrap_or((&0, &[]));
+        if *kind == KAFKA {
+            return self.export_kafka_state(rest, state);
+        }
+        if let Some(offset) = index_offset::row(&self.catalog, after) {
+            page.add(OFFSET_KEY.to_vec(), || offset);
+        }
         if *kind <= SESSION {
             let id = rest.try_into().map(u64::from_be_bytes).map(SessionId);
             let start = id.map_or(Bound::Unbounded, Bound::Excluded);
@@ -57,7 +92,7 @@ impl Machine {
             }
         }
         if *kind <= CONSUMER {
-            // Plain topics are not transferred.
+            // The offsets in plain topics are part of the Kafka state.
             for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
                 let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
                 let pin = self.catalog.pin(stream, name);
@@ -110,12 +145,17 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Result<(), String>, Stop> {
         for row in rows {
+            // The offset is recorded in the catalog instead.
+            if row.key == OFFSET_KEY && self.catalog.has(Feature::VerifiedMigrations) {
+                continue;
+            }
             let known = match row.key.split_first() {
                 Some((&SESSION, id)) if !returns => {
                     let id = id.try_into().map(u64::from_be_bytes).unwrap_or_default();
                     self.sessions.has(SessionId(id)).then_some(id)
                 }
                 Some((&(SESSION | CONSUMER | TIMER | ACCESS), _)) => None,
+                Some((&KAFKA, _)) if self.catalog.has(Feature::VerifiedMigrations) => None,
                 _ => {
                     let reason =
                         "the source cluster has client state that this release does not support: upgrade this cluster";
@@ -161,6 +201,7 @@ impl Machine {
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
+                Some((&KAFKA, key)) => self.adopt_kafka_state(key, &row.value, returns, world)?,
                 Some((&ACCESS, _)) => {
                     // An undecodable access state grants nothing.
                     if let Ok(access) = Access::from_bytes(&row.value) {
@@ -211,7 +252,7 @@ impl Machine {
     /// Imports a consumer. A consumer that cannot be decoded or would exceed the consumer limit is dropped, and loses
     /// its position.
     fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
-        let names = std::str::from_utf8(names).ok().and_then(|names| names.split_once('\0'));
+        let names = consumer_names(names);
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
             return;
         };

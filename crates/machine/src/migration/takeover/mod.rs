@@ -7,6 +7,9 @@
 
 mod client_state;
 mod config;
+mod index_offset;
+pub(crate) mod lineage;
+mod sessions;
 
 use std::collections::BTreeSet;
 
@@ -15,7 +18,7 @@ use bytes::Bytes;
 use crate::change::lifecycle;
 use crate::state::machine::{Machine, World};
 use crate::{
-    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Migration,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Feature, Index, Migration,
     PlanTakeover, Report, Serving, Stage, Step, StepTakeover, Stop, Subject, Takeover, TakeoverStep, TimeMs, limits,
     migration, refused,
 };
@@ -32,6 +35,12 @@ impl Catalog {
             Subject::Takeover(takeover) if under_way(change.stage) => Some((*id, takeover)),
             _ => None,
         })
+    }
+
+    /// Returns the reason why this cluster's own state does not permit the takeover, if there is one.
+    #[must_use]
+    pub fn takeover_obstacle(&self, plan: &PlanTakeover) -> Option<String> {
+        check(self, plan).err()
     }
 
     fn takeover_mut(&mut self, id: ChangeId) -> Option<(&mut Stage, &mut Takeover)> {
@@ -139,6 +148,7 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
             return Ok(ChangeEventKind::Aborted);
         }
         (Step::Finalize, Stage::Switched) => {
+            lineage::schedule_cleanup(catalog, id)?;
             lifecycle::end(catalog, id, Stage::Finalized);
             return Ok(ChangeEventKind::TakeoverFinalized { cluster });
         }
@@ -191,13 +201,14 @@ impl Machine {
                 after,
                 rows,
                 all,
-            } if takeover.fence.is_some() && !takeover.has_client_state && after == takeover.last => {
+            } if takeover.fence.is_some() && !takeover.has_client_state && is_next_page(takeover, &after) => {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
                 if let Err(why) = self.stage_client_state(&rows, takeover.is_reverse(), world)? {
                     return Ok(refused("takeover_invalid", why));
                 }
+                index_offset::record(self.catalog_mut(), takeover.plan.cluster, &rows, index);
                 if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
                     takeover.last = rows.last().map(|row| row.key.clone()).unwrap_or(after);
                     takeover.has_client_state = all;
@@ -232,7 +243,11 @@ impl Machine {
         let catalog = self.catalog_mut();
         catalog.cluster.service.fences += 1;
         catalog.cluster.service.serving = Serving::TakingOver { change: id };
+        let has_index_offset = catalog.has(Feature::VerifiedMigrations);
         if let Some((stage, takeover)) = catalog.takeover_mut(id) {
+            if has_index_offset {
+                takeover.last = Bytes::from_static(index_offset::FIRST_KEY);
+            }
             *stage = Stage::Ready;
             takeover.fence = Some(fence);
         }
@@ -270,12 +285,18 @@ impl Machine {
         service.predecessors.insert(cluster);
         service.predecessors.remove(&own);
         service.serving = Serving::Here;
+        catalog.continue_indexes(index, cluster, takeover.fence.unwrap_or_default());
+        catalog.update_relative(cluster, index, |relative| {
+            relative.addresses.clone_from(&takeover.plan.from);
+            relative.cleanup = None;
+        });
         if let Some(change) = catalog.changes.get_mut(&id) {
             change.stage = Stage::Switched;
             change.switch_index = Some(index);
         }
         let from_index = index.next();
         catalog.record_event(id, at, ChangeEventKind::TakenOver { from_index, forced });
+        migration::journal::record_for_revert(catalog, cluster, index);
         migration::end_from(catalog, cluster, at);
     }
 
@@ -299,6 +320,11 @@ impl Machine {
         lifecycle::end(catalog, id, Stage::Aborted);
         Ok(())
     }
+}
+
+/// Returns whether a page of client state that starts after the key `after` continues the transfer.
+fn is_next_page(takeover: &Takeover, after: &[u8]) -> bool {
+    takeover.last == after || (after.is_empty() && takeover.last == index_offset::FIRST_KEY)
 }
 
 /// Returns the takeover's blockers.

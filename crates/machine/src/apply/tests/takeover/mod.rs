@@ -1,5 +1,7 @@
 //! Tests of takeovers, in which one cluster starts to serve another cluster's clients.
 
+mod lineage;
+
 use super::*;
 use crate::SYSTEM_TABLE;
 use crate::state::sessions::Sessions;
