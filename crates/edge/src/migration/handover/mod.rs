@@ -1,7 +1,10 @@
 //! `/v1/handover`: the source cluster's side of a takeover.
 
+pub(crate) mod lineage;
 mod lower_level;
+pub(crate) mod reports;
 mod stale;
+pub(crate) mod take_back;
 
 use std::collections::BTreeSet;
 
@@ -9,13 +12,13 @@ use axum::Json;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use client::wire::{
-    CarriedParameters, Code, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
-    SUCCESSORS_HEADER, ServedBy,
+    CarriedParameters, Code, ConfirmedReopenRequest, HandoverDecided, HandoverRecord, HandoverRequest,
+    HandoverStepName, RESTORED_FROM_HEADER, SUCCESSORS_HEADER, ServedBy,
 };
 use machine::log::codec::Codec;
 use machine::{
-    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Serving, Stage, Subject,
-    Successors,
+    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Role, Serving, Stage,
+    Subject, SubmitError, Successors,
 };
 
 use super::remote::other_cluster;
@@ -66,7 +69,34 @@ pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
             .map(|one| one.name())
             .collect(),
     };
-    Ok(([(SUCCESSORS_HEADER, successors(&catalog))], Json(record)).into_response())
+    let restored_from = Vec::from_iter(catalog.lineage.restored_from.iter().map(|one| one.name()));
+    let headers = [
+        (SUCCESSORS_HEADER, successors(&catalog)),
+        (RESTORED_FROM_HEADER, restored_from.join(",")),
+    ];
+    Ok((headers, Json(record)).into_response())
+}
+
+fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {
+    let invalid = |_| ApiError::malformed(format!("{id:?} is not a valid cluster id; the request had no effect"));
+    u64::from_str_radix(id, 16).map(ClusterId).map_err(invalid)
+}
+
+/// Forwards an idempotent request to the leader, and returns its response. Returns `None` if this node is the leader.
+async fn forward_to_leader(api: &Api, request: Forward) -> Result<Option<Response>, ApiError> {
+    let bytes = request.body.len();
+    let work = api.pending_write(request, bytes, true);
+    let is_leader = || async {
+        let status = api.cluster.status();
+        let leader = status.leader;
+        (status.role == Role::Leader)
+            .then_some(())
+            .ok_or(SubmitError::NotLeader { leader })
+    };
+    Ok(match api.router.route(&work, is_leader).await? {
+        Routed::Local(()) => None,
+        Routed::Remote(response) => Some(response),
+    })
 }
 
 /// Lists the clusters that have taken over from this one, as far as the retained changes show.
@@ -99,13 +129,7 @@ pub(crate) async fn step(api: Api, request: Request) -> Result<Written<HandoverD
     let form = "{\"cluster\", \"to\", \"change\", \"step\", \"fence\", \"addresses\", \"hold_ms\"}";
     let requested: HandoverRequest = request.parse_json(form)?;
     check_numbers([Some(requested.change), requested.fence, requested.hold_ms])?;
-    let to = u64::from_str_radix(&requested.to, 16).map(ClusterId);
-    let to = to.map_err(|_| {
-        ApiError::malformed(format!(
-            "{:?} is not a valid cluster id; the request had no effect",
-            requested.to
-        ))
-    })?;
+    let to = parse_cluster(&requested.to)?;
     let own = api.cluster.catalog().cluster.id.name();
     if requested.cluster != own {
         let detail = format!(
@@ -170,27 +194,18 @@ async fn propose_unless_stale(
 ///
 /// Use this if the cluster that took over is lost. This cluster resumes with all data from before the takeover, and
 /// with the later writes that were replicated back to it. Any other write that the successor acknowledges is lost, so
-/// the successor must be down permanently. While it is reachable, the request is rejected unless `force` is set.
+/// the successor must be down permanently. A cluster that does not respond may only be paused or cut off, so the request
+/// must name it in `destroyed`, and is rejected while it is reachable. `force` skips both checks.
 #[utoipa::path(
     post, path = "/v1/handover/reopen", tag = "migrations", operation_id = "reopen",
-    request_body(content = Option<ReopenRequest>, description = "Optional.", example = json!({"force": true})),
+    request_body(content = Option<ConfirmedReopenRequest>, description = "The confirmation.", example = json!({"destroyed": ["5a1b5c0742b2b1ad"]})),
     responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
 )]
 pub(crate) async fn reopen(api: Api, request: Request) -> Result<Written<HandoverDecided>, ApiError> {
     let request = api.buffer(request, "a step").await?;
-    let ReopenRequest { force } = if request.body.is_empty() {
-        ReopenRequest::default()
-    } else {
-        request.parse_json("{\"force\"}")?
-    };
-    let others = api.cluster.catalog().cluster.service.others();
-    if !force && let Some(address) = find_reachable_node(&api, &others).await {
-        let detail = format!(
-            "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
-                 would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, \
-                 or set `force`; the request had no effect"
-        );
-        return Err(ApiError::new(Code::ChangeRefused, detail));
+    let requested: ConfirmedReopenRequest = request.parse_optional_json("{\"destroyed\", \"force\"}")?;
+    if !requested.force {
+        require_destroyed(&api, &requested.destroyed).await?;
     }
     let body = Body::HandOver(HandOver {
         to: ClusterId(0),
@@ -199,6 +214,29 @@ pub(crate) async fn reopen(api: Api, request: Request) -> Result<Written<Handove
     });
     api.commit(request, body, true, |index| HandoverDecided { index: index.0 })
         .await
+}
+
+/// Checks that every cluster that may be serving is unreachable, and that the operator has named it as destroyed.
+async fn require_destroyed(api: &Api, named: &[String]) -> Result<(), ApiError> {
+    let named = named.iter().map(|id| parse_cluster(id));
+    let named = named.collect::<Result<BTreeSet<ClusterId>, ApiError>>()?;
+    let others = api.fresh_catalog().await?.1.cluster.service.others();
+    let detail = if let Some(address) = find_reachable_node(api, &others).await {
+        format!(
+            "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
+             would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, or set \
+             `force`; the request had no effect"
+        )
+    } else if let Some(other) = others.keys().find(|other| !named.contains(other)) {
+        let other = other.name();
+        format!(
+            "cluster {other} does not respond, but it may still be serving clients: destroy it, and confirm that by \
+             naming it in `destroyed` (seachange migrate reopen --destroyed {other}); the request had no effect"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(Code::ChangeRefused, detail))
 }
 
 /// Returns the address of a reachable node of any of these clusters.

@@ -1,0 +1,319 @@
+//! `seachange migrate revert`, `finalize`, `reopen` and `forget`: conclude a takeover, or give up on the other cluster.
+
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{
+    Code, ConfirmedReopenRequest, FinalizeRequest, HandoverRequest, HandoverStepName, LineageRecord, ReopenRequest,
+    RevertRecord, RevertRequest, RevertStage, Stage, TakeoverRecord,
+};
+use environment::Environment;
+
+use super::POLL_INTERVAL;
+use super::remote::{Remote, RemoteFlags, is_rejected};
+use super::switch::{TakeoverFlags, find_takeover, last_takeover, show, wait, wait_for_reverse_sync};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// The time after which the command reports that it is still waiting, or that the cluster does not respond.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Flags of `migrate revert`.
+#[derive(Debug, clap::Args)]
+pub struct RevertArguments {
+    #[command(flatten)]
+    pub remote: RemoteFlags,
+    #[command(flatten)]
+    pub takeover: TakeoverFlags,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `migrate finalize`.
+#[derive(Debug, clap::Args)]
+pub struct FinalizeArguments {
+    /// Do not stop the other cluster's reverse migrations, because that cluster is gone
+    #[arg(long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub remote: RemoteFlags,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `migrate reopen`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Example:
+  seachange migrate reopen --destroyed 5a1b5c0742b2b1ad --at blue:7070
+
+The other cluster must be permanently down. Writes that it had not yet replicated back are lost, and so are any that it acknowledges
+later. If it is still running, use `seachange migrate revert`, which loses nothing.")]
+pub struct ReopenArguments {
+    /// Id of the other cluster, as confirmation that it is destroyed; can be repeated
+    #[arg(long, value_name = "CLUSTER", value_parser = cluster_id)]
+    pub destroyed: Vec<String>,
+    /// Reopen without --destroyed, and even if the other cluster responds
+    #[arg(long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `migrate forget`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Example:
+  seachange migrate forget 5a1b5c0742b2b1ad --at blue:7070
+
+The cluster in --at stops recording changes for the other cluster, stops expecting a takeover by it, and stops checking whether
+it accepts writes.")]
+pub struct ForgetArguments {
+    /// Id of the other cluster
+    #[arg(value_name = "CLUSTER", value_parser = cluster_id)]
+    pub other: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+fn cluster_id(text: &str) -> Result<String, String> {
+    let is_valid = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let id = is_valid.then(|| text.to_ascii_lowercase());
+    id.ok_or_else(|| "a cluster id has 16 hexadecimal digits".to_owned())
+}
+
+/// Returns the cluster's lineage, or `None` if it runs release 0.2.0.
+async fn lineage(admin: &Admin) -> Result<Option<LineageRecord>, client::Error> {
+    match admin.lineage().await {
+        Err(error) if error.code() == Code::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns whether the cluster reverts and finalizes takeovers by itself.
+async fn concludes_takeovers(admin: &Admin) -> Result<bool, client::Error> {
+    Ok(lineage(admin).await?.is_some_and(|lineage| lineage.enabled))
+}
+
+/// Polls the lineage until `result` returns a value. Prints `notice` once if that takes long.
+async fn poll<T>(
+    admin: &Admin,
+    environment: &Environment,
+    notice: &str,
+    result: impl Fn(LineageRecord) -> Option<T>,
+) -> anyhow::Result<T> {
+    let clock = &environment.clock;
+    let (started, mut responded, mut notice) = (clock.now(), clock.now(), Some(notice));
+    loop {
+        match admin.lineage().await.map(&result) {
+            Ok(Some(value)) => return Ok(value),
+            Ok(None) => responded = clock.now(),
+            Err(error) if clock.now() - responded >= SILENCE_MAX => return Err(error.into()),
+            Err(_) => {}
+        }
+        if let Some(notice) = notice.take_if(|_| clock.now() - started >= SILENCE_MAX) {
+            output::progress(notice);
+        }
+        environment.sleep(POLL_INTERVAL / 4).await;
+    }
+}
+
+impl RevertArguments {
+    /// Makes the previously serving cluster take over again.
+    ///
+    /// # Errors
+    /// Fails if a cluster rejects the request or does not respond.
+    pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?.here();
+        let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
+        let status = admin.status().await?;
+        let addresses = status.members.into_iter().map(|member| member.http_address);
+        let is_dry_run = self.takeover.dry_run;
+        let request = self.takeover.into_request(addresses.collect());
+        if !is_dry_run && concludes_takeovers(&admin).await? {
+            let mut options = RevertRequest::default();
+            (options.hold_ms, options.leave_behind) = (request.hold_ms, request.leave_behind.clone());
+            let revert = request_revert(&admin, switched.id, &options, &environment).await?;
+            if revert.stage != RevertStage::Unsupported {
+                return show(&new_takeover(revert, status.cluster, request.from)?, &self.cluster);
+            }
+        }
+        let previous = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
+        wait_for_reverse_sync(&previous, &status.cluster, &environment).await?;
+        if is_dry_run {
+            return super::dry_run::run(&previous, &request, &self.cluster).await;
+        }
+        let id = previous.take_over(&request).await?.change;
+        wait(&previous, id, &self.cluster, &environment).await
+    }
+}
+
+/// Asks the serving cluster to revert a takeover, and waits until the revert has ended.
+async fn request_revert(
+    admin: &Admin,
+    id: u64,
+    options: &RevertRequest,
+    environment: &Environment,
+) -> anyhow::Result<RevertRecord> {
+    let requested = admin.revert_takeover(id, options).await?.index;
+    let notice = "The revert has not ended yet. It continues if you interrupt this command.";
+    let has_ended = |revert: &RevertRecord| revert.index >= requested && revert.stage.is_final();
+    poll(admin, environment, notice, |lineage| lineage.revert.filter(has_ended)).await
+}
+
+/// Returns the other cluster's takeover from the cluster `source`, or the error of a failed revert.
+fn new_takeover(revert: RevertRecord, source: String, addresses: Vec<String>) -> Result<TakeoverRecord, CliError> {
+    let Some(id) = revert.takeover.filter(|_| revert.stage == RevertStage::Completed) else {
+        let remedy = "Nothing was lost, and this cluster continues to serve: fix the problem and try again.";
+        return Err(CliError::failed(output::one_line(&revert.message), remedy));
+    };
+    Ok(TakeoverRecord {
+        id,
+        stage: Stage::Switched,
+        cluster: source,
+        from: addresses,
+        switch_index: revert.switch_index,
+        left_behind: revert.leave_behind,
+        last: revert.message,
+    })
+}
+
+impl FinalizeArguments {
+    /// Finalizes the last takeover, and stops reverse replication. It can be repeated if the latter fails.
+    ///
+    /// # Errors
+    /// Fails if a cluster rejects the request or does not respond.
+    pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?.here();
+        let takeover = match last_takeover(&admin, |stage| stage == Stage::Switched).await {
+            Ok(takeover) => takeover,
+            Err(error) => {
+                let last = last_takeover(&admin, |stage| matches!(stage, Stage::Finalized | Stage::Reverted)).await;
+                last.ok().filter(|last| last.stage == Stage::Finalized).ok_or(error)?
+            }
+        };
+        let (error, remedy) = if concludes_takeovers(&admin).await? {
+            let error = request_finalize(&admin, &takeover, self.force, &environment).await?;
+            (error, "This cluster keeps retrying.")
+        } else {
+            if takeover.stage == Stage::Switched {
+                admin.finalize(takeover.id, None).await?;
+            }
+            let previous = remote.cluster(&admin, &takeover.cluster, &takeover.from).await?;
+            let own = admin.status().await?.cluster;
+            let error = if self.force {
+                None
+            } else {
+                stop_migrations(&previous, &own).await.err()
+            };
+            let remedy = if error.as_ref().is_some_and(is_rejected) {
+                "Run the command again with --from-token-file."
+            } else {
+                "Run the command again when the other cluster is available."
+            };
+            (error.map(|error| error.to_string()), remedy)
+        };
+        if let Some(error) = error {
+            let (id, error) = (takeover.id, output::one_line(&error));
+            let what = format!("takeover {id} is finalized, but the reverse migrations were not stopped: {error}");
+            let remedy = format!("{remedy} If the other cluster is gone, run `seachange migrate finalize --force`.");
+            return Err(CliError::failed(what, remedy).into());
+        }
+        show(&find_takeover(&admin, takeover.id).await?, &self.cluster)
+    }
+}
+
+/// Asks the cluster to finalize a takeover, and returns the error of its first attempt to stop the reverse migrations.
+async fn request_finalize(
+    admin: &Admin,
+    takeover: &TakeoverRecord,
+    force: bool,
+    environment: &Environment,
+) -> anyhow::Result<Option<String>> {
+    let mut options = FinalizeRequest::default();
+    options.force = force;
+    admin.finalize_takeover(takeover.id, &options).await?;
+    let notice = "The takeover is finalized. Waiting for the other cluster to stop its reverse migrations.";
+    let outcome = |lineage: LineageRecord| {
+        let mut related = lineage.related.into_iter();
+        match related.find(|it| it.cluster == takeover.cluster && it.cleanup_pending) {
+            Some(pending) => pending.cleanup_error.map(Some),
+            None => Some(None),
+        }
+    };
+    poll(admin, environment, notice, outcome).await
+}
+
+async fn stop_migrations(previous: &Admin, source: &str) -> Result<(), client::Error> {
+    for migration in previous.migrations().await?.migrations {
+        if migration.cluster == source && !migration.stage.is_final() {
+            previous.abort(migration.id, None).await?;
+        }
+    }
+    Ok(())
+}
+
+impl ReopenArguments {
+    /// Makes the cluster serve again.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?.here();
+        let decided = if self.force {
+            admin.reopen(&ReopenRequest { force: true }).await?
+        } else if lineage(&admin).await?.is_some() {
+            let request = ConfirmedReopenRequest::destroyed(self.destroyed);
+            admin.reopen_confirmed(&request).await?
+        } else {
+            // Release 0.2.0 does not check the confirmation, and reports only a successor that is known to serve.
+            let successor = admin.handover().await?.other;
+            if self.destroyed.is_empty() || successor.as_ref().is_some_and(|id| !self.destroyed.contains(id)) {
+                let id = output::one_line(successor.as_deref().unwrap_or("CLUSTER"));
+                let remedy = format!("Destroy the other cluster, and confirm that with --destroyed {id}.");
+                return Err(CliError::failed("the other cluster may still be serving", remedy).into());
+            }
+            admin.reopen(&ReopenRequest::default()).await?
+        };
+        let text = format!(
+            "This cluster serves its clients again, from entry {} on.",
+            decided.index + 1
+        );
+        self.cluster.print(&decided, text)
+    }
+}
+
+impl ForgetArguments {
+    /// Removes everything that the cluster maintains for the other cluster.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let (admin, other) = (self.cluster.admin(&environment)?.here(), &self.other);
+        let decided = if concludes_takeovers(&admin).await? {
+            // This comes first, because it is refused while a revert still needs the journals.
+            let decided = admin.forget_cluster(other).await?;
+            for journal in admin.journals().await?.journals {
+                if journal.readers.contains(other) {
+                    admin.remove_journal_reader(&journal.application, other).await?;
+                }
+            }
+            decided
+        } else {
+            let withdrawal = HandoverRequest {
+                cluster: admin.status().await?.cluster,
+                to: other.clone(),
+                change: 0,
+                step: HandoverStepName::Announce,
+                fence: None,
+                addresses: Vec::new(),
+                hold_ms: None,
+            };
+            admin.hand_over(&withdrawal).await?
+        };
+        self.cluster.print(&decided, format!("Cluster {other} is forgotten."))
+    }
+}
