@@ -217,6 +217,24 @@ groups:
           summary: "commands are failing with {{ $labels.code }} ({{ $labels.instance }})"
           runbook: "docs/runbooks/application-traps.md"
 
+      - alert: SeachangeSplitBrain
+        expr: seachange_migration_problems{code="split_brain"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "the cluster of {{ $labels.instance }} and a related cluster both accept writes"
+          runbook: "docs/runbooks/split-brain.md"
+
+      - alert: SeachangeMigrationUnhealthy
+        expr: |
+          max by (cluster, code) (
+            seachange_migration_problems{code!="split_brain"} * on (job, instance) group_left (cluster) seachange_node_info
+          ) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "a migration to or from cluster {{ $labels.cluster }} reports {{ $labels.code }}"
+          runbook: "docs/runbooks/stuck-migration.md"
+
       - alert: SeachangeFewVoters
         expr: |
           max by (cluster) (

@@ -322,3 +322,29 @@ tests:
             exp_annotations:
               summary: "voters in cluster aa: 1; at least three are needed to tolerate a failure"
               runbook: "docs/guides/deployment.md#three-node-cluster"
+
+  - name: a stalled migration and two writers
+    interval: 1m
+    input_series:
+      - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x20'}
+      - {series: 'seachange_node_info{job="seachange", instance="b:1", cluster="bb"}', values: '1x20'}
+      - {series: 'seachange_migration_problems{job="seachange", instance="a:1", code="migration_stalled"}', values: '1x20'}
+      - {series: 'seachange_migration_problems{job="seachange", instance="a:1", code="split_brain"}', values: '1x20'}
+      - {series: 'seachange_migration_problems{job="seachange", instance="b:1", code="migration_stalled"}', values: '0x20'}
+      - {series: 'seachange_migration_problems{job="seachange", instance="b:1", code="split_brain"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: SeachangeMigrationUnhealthy, exp_alerts: []}
+      - eval_time: 5m
+        alertname: SeachangeMigrationUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: aa, code: migration_stalled}
+            exp_annotations:
+              summary: "a migration to or from cluster aa reports migration_stalled"
+              runbook: "docs/runbooks/stuck-migration.md"
+      - eval_time: 1m
+        alertname: SeachangeSplitBrain
+        exp_alerts:
+          - exp_labels: {severity: critical, job: seachange, instance: "a:1", code: split_brain}
+            exp_annotations:
+              summary: "the cluster of a:1 and a related cluster both accept writes"
+              runbook: "docs/runbooks/split-brain.md"

@@ -45,6 +45,13 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::MigrationBlocked
             | C::SuccessorUnavailable
             | C::CutoverIncomplete
+            | C::MigrationStalled
+            | C::MigrationLagging
+            | C::MigrationDiverged
+            | C::MigrationTargetSilent
+            | C::RevertUnavailable
+            | C::FinalizeIncomplete
+            | C::SplitBrain
     )
 }
 
@@ -55,6 +62,9 @@ fn severity(code: HealthCode) -> HealthSeverity {
             Critical
         }
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
+        C::SplitBrain => Critical,
+        C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
+        C::RevertUnavailable | C::FinalizeIncomplete => Warning,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -97,6 +107,13 @@ fn remedy(code: HealthCode) -> &'static str {
             "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
              switch --from OTHER` at the cluster that should serve"
         }
+        C::MigrationStalled
+        | C::MigrationLagging
+        | C::MigrationDiverged
+        | C::MigrationTargetSilent
+        | C::RevertUnavailable
+        | C::FinalizeIncomplete => "follow the instructions in the cause, and see docs/runbooks/stuck-migration.md",
+        C::SplitBrain => "stop one of the clusters immediately, and see docs/runbooks/split-brain.md",
         C::ChangeBlocked => "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",

@@ -112,6 +112,13 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::MigrationBlocked => HealthCode::MigrationBlocked,
         ProblemKind::SuccessorUnavailable => HealthCode::SuccessorUnavailable,
         ProblemKind::CutoverIncomplete => HealthCode::CutoverIncomplete,
+        ProblemKind::MigrationStalled => HealthCode::MigrationStalled,
+        ProblemKind::MigrationLagging => HealthCode::MigrationLagging,
+        ProblemKind::MigrationDiverged => HealthCode::MigrationDiverged,
+        ProblemKind::MigrationTargetSilent => HealthCode::MigrationTargetSilent,
+        ProblemKind::RevertUnavailable => HealthCode::RevertUnavailable,
+        ProblemKind::FinalizeIncomplete => HealthCode::FinalizeIncomplete,
+        ProblemKind::SplitBrain => HealthCode::SplitBrain,
     }
 }
 

@@ -109,9 +109,13 @@ async fn check_successor(environment: &Environment, own: &str, fence: &Fence) ->
                 return Finding::Served;
             }
             Err(error) => {
-                return Finding::Unserved(ProblemKind::SuccessorUnavailable.with(format!("the successor cluster at {} is unavailable ({}): start it, or run `seachange migrate reopen` if it is lost",
+                return Finding::Unserved(ProblemKind::SuccessorUnavailable.with(format!(
+                    "the successor cluster at {} is unavailable ({}): start it, or run `seachange migrate reopen` with \
+                     `--destroyed {}` if it is lost",
                     addresses.join(", "),
-                    error.code())));
+                    error.code(),
+                    fence.to.name()
+                )));
             }
         };
         let is_direct = record.cluster == fence.to.name();

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use environment::metrics::{Counter, Page};
-use machine::{Index, MemberStatus, NodeId, Role};
+use machine::{Index, MemberStatus, NodeId, ProblemKind, Role};
 use parking_lot::RwLock;
 
 use super::handle::Handle;
@@ -47,6 +47,33 @@ impl Observed {
         self.state_part(page);
         self.timers_part(page);
         self.maintenance_part(page);
+        self.migrations_part(page);
+    }
+
+    fn migrations_part(&self, page: &mut Page) {
+        let summary = self.handle.applied_state.summary();
+        let problems = super::problems::of(&self.handle, &summary);
+        let mut counts = page.gauge(
+            "seachange_migration_problems",
+            "Health findings about migrations to or from this cluster, by code. Only the leader reports all of them.",
+        );
+        for (kind, code) in ProblemKind::SHARED {
+            counts.of(&[("code", code)], problems.iter().filter(|it| it.kind == kind).count());
+        }
+        let mut lag = page.gauge(
+            "seachange_migration_lag_seconds",
+            "Time by which a migration that follows its source is behind it. Reported only by the leader.",
+        );
+        let lags = self.handle.applied_state.cluster_reports.findings().lags;
+        for (id, _, migration) in summary.catalog.migrations().filter(|_| self.handle.group.is_leader()) {
+            if let Some(behind) = lags.get(&id) {
+                let (id, application) = (id.to_string(), &migration.plan.application);
+                lag.of(
+                    &[("migration", &id), ("application", application)],
+                    behind.as_secs_f64(),
+                );
+            }
+        }
     }
 
     fn timers_part(&self, page: &mut Page) {

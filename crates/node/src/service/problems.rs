@@ -2,11 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use machine::{Catalog, ChangeId, Migration, NodeId, Problem, ProblemKind, Serving};
+use machine::{Catalog, NodeId, Problem, ProblemKind, Serving};
 
+use super::handle::Handle;
+use crate::migration::monitor::incoming::recorded_problem;
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 
-pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<Problem> {
+/// Returns all problems that this node reports.
+pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
+    let (state, catalog) = (&handle.applied_state, &summary.catalog);
+    let mut problems = in_state(summary, &state.duplicates());
+    if handle.group.is_leader() {
+        let reported = state.cluster_reports.problems(handle.metrics.clock.now()).into_iter();
+        problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
+    }
+    if let Some(fault) = state.service_fault(catalog) {
+        // A reverse migration cannot read from a successor that is down.
+        problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);
+        problems.push(fault);
+    }
+    problems
+}
+
+fn in_state(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<Problem> {
     let twice = duplicates.iter().map(|(node, addresses)| {
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
         format!(
@@ -17,23 +35,27 @@ pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<Problem>
         )
     });
     let migrations = summary.catalog.migrations();
-    let stuck = migrations.filter_map(|(id, _, migration)| blocked_migration(id, migration));
+    let stuck = migrations.filter_map(|(id, _, migration)| recorded_problem(&summary.catalog, id, migration));
     let unresolved = unresolved_ownership(&summary.catalog);
     twice
         .map(|message| ProblemKind::DuplicateNode.with(message))
         .chain(differing(summary).map(|message| ProblemKind::Diverged.with(message)))
         .chain(unresolved.map(|message| ProblemKind::OwnershipUnresolved.with(message)))
-        .chain(stuck.map(|message| ProblemKind::MigrationBlocked.with(message)))
+        .chain(stuck)
+        .chain(failed_cleanups(&summary.catalog).map(|message| ProblemKind::FinalizeIncomplete.with(message)))
         .collect()
 }
 
-/// Describes a migration that is blocked by a row that cannot be imported.
-fn blocked_migration(id: ChangeId, migration: &Migration) -> Option<String> {
-    let row = migration.tables.iter().find_map(|table| table.stuck.as_ref())?;
-    Some(format!(
-        "migration {id} from another cluster is blocked by a row that cannot be imported ({row}): fix the cause, \
-             and run `seachange migrate resume {id}`"
-    ))
+/// Describes the finalized takeovers whose reverse migrations could not be stopped.
+fn failed_cleanups(catalog: &Catalog) -> impl Iterator<Item = String> {
+    catalog.lineage.relatives.iter().filter_map(|(cluster, relative)| {
+        let error = relative.cleanup.as_ref().filter(|error| !error.is_empty())?;
+        Some(format!(
+            "the takeover from cluster {} is finalized, but its reverse migrations could not be stopped ({error}): \
+             start that cluster, or run `seachange migrate finalize --force` if it is gone",
+            cluster.name()
+        ))
+    })
 }
 
 /// Describes why the cluster is closed while it does not know whether another cluster has taken over.

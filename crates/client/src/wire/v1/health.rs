@@ -127,6 +127,20 @@ pub enum HealthCode {
     LogTimeAhead,
     /// The cluster's level has a known defect.
     LevelFault,
+    /// A migration cannot read from its source.
+    MigrationStalled,
+    /// A migration is far behind its source.
+    MigrationLagging,
+    /// A migration's digests differ from those of its source.
+    MigrationDiverged,
+    /// A cluster that is expected to copy data from its source has not been heard from.
+    MigrationTargetSilent,
+    /// The previous cluster has no reverse migration, although the takeover is not finalized.
+    RevertUnavailable,
+    /// A takeover is finalized, but the previous cluster's reverse migrations could not be stopped.
+    FinalizeIncomplete,
+    /// Two clusters accept writes, although one has taken over from the other.
+    SplitBrain,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised,

@@ -1,0 +1,192 @@
+//! The leader's health checks that involve other clusters. The leaders of the two clusters of a migration exchange their
+//! findings, so that a problem shows in the health of both.
+
+pub(crate) mod incoming;
+mod split_brain;
+mod targets;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::ClusterReport;
+use environment::{Instant, timeout};
+use machine::{Catalog, ClusterId, PeerReport, Problem, Reads, Successors};
+use tracing::{debug, warn};
+
+use self::incoming::LagTracker;
+use self::split_brain::Probes;
+use self::targets::Targets;
+use super::Error;
+use super::copy::Lags;
+use super::remote::RemoteClusters;
+use crate::background::StateWatch;
+use crate::state::cluster_reports::Findings;
+
+/// Interval between checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which a check waits for another cluster.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest interval between attempts to contact a cluster that is gone.
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// The leader's task that monitors migrations and related clusters.
+#[derive(Clone)]
+pub struct Monitor {
+    pub watch: StateWatch,
+    pub remote: RemoteClusters,
+    pub reads: Arc<dyn Reads>,
+    pub lags: Arc<Lags>,
+}
+
+impl Monitor {
+    pub async fn run(self) {
+        let reports = &self.watch.state.cluster_reports;
+        reports.publish(Findings::default());
+        let (mut lags, mut probes, mut targets) = (LagTracker::default(), Probes::default(), Targets::default());
+        let mut senders = BTreeMap::new();
+        while self.watch.pause(CHECK_INTERVAL).await {
+            let catalog = self.watch.catalog();
+            let (rivals, about_targets) = futures::join!(probes.check(&self, &catalog), targets.check(&self, &catalog));
+            let (mut findings, mut recipients) = (Findings::default(), Successors::new());
+            let catalog = self.watch.catalog();
+            let lag_of = |id, migration: &_| self.lags.of(id, migration, self.watch.now());
+            lags.check(&catalog, lag_of, self.watch.now(), &mut findings);
+            for (.., migration) in catalog.migrations().filter(|(.., it)| !it.plan.from.is_empty()) {
+                recipients.insert(migration.plan.cluster, migration.plan.from.clone());
+            }
+            // The successor learns from an empty report that no reverse migration is running.
+            recipients.extend(
+                catalog
+                    .cluster
+                    .service
+                    .successor()
+                    .map(|it| (it.to, it.addresses.clone())),
+            );
+            for rival in rivals {
+                findings.add(rival.cluster, rival.problem);
+                recipients.insert(rival.cluster, vec![rival.address]);
+            }
+            for (cluster, problem) in about_targets {
+                findings.add(cluster, problem);
+            }
+            let known = reports.findings().problems;
+            for problem in &findings.problems {
+                if known.iter().all(|it| it.kind != problem.kind) {
+                    warn!(reason = problem.message, "a check of another cluster found a problem");
+                }
+            }
+            reports.publish(findings.clone());
+            self.send_reports(&catalog, &findings, &recipients, &mut senders).await;
+        }
+    }
+
+    async fn send_reports(
+        &self,
+        catalog: &Catalog,
+        findings: &Findings,
+        recipients: &Successors,
+        backoffs: &mut BTreeMap<ClusterId, Backoff>,
+    ) {
+        backoffs.retain(|cluster, _| recipients.contains_key(cluster));
+        let now = self.watch.now();
+        let is_due = |cluster: &ClusterId| backoffs.get(cluster).is_none_or(|backoff| backoff.is_due(now));
+        let mut sends = Vec::new();
+        for (&cluster, addresses) in recipients.iter().filter(|(cluster, _)| is_due(cluster)) {
+            let report = findings.outgoing.get(&cluster).cloned().unwrap_or_default();
+            let addresses = backoffs
+                .get(&cluster)
+                .map_or_else(|| addresses.clone(), |it| it.rotate(addresses));
+            let sent = self.send_report(catalog.cluster.id, cluster, addresses, report);
+            sends.push(async move { (cluster, self.within_timeout(sent).await) });
+        }
+        for (cluster, result) in futures::future::join_all(sends).await {
+            if let Err(error) = &result {
+                debug!(cluster = cluster.name(), %error, "cannot exchange health reports");
+            }
+            backoffs.entry(cluster).or_default().record(result.is_ok(), now);
+        }
+    }
+
+    async fn send_report(
+        &self,
+        own: ClusterId,
+        cluster: ClusterId,
+        addresses: Vec<String>,
+        report: PeerReport,
+    ) -> Result<(), Error> {
+        let remote = self.identified(cluster, &addresses).await?;
+        let problems = report.problems.into_iter();
+        let problems = problems.filter_map(|Problem { kind, message }| Some((kind.shared_code()?, message)));
+        let request = ClusterReport::new(own.name(), report.applications, problems);
+        let response = remote.exchange_reports(&request).await?;
+        let problems = response.problems.into_iter().map(|it| (it.code, it.cause));
+        let report = PeerReport::from_codes(response.applications, problems);
+        let reports = &self.watch.state.cluster_reports;
+        reports.exchange(cluster, report, self.watch.now());
+        Ok(())
+    }
+
+    /// Returns a client for `cluster`. A report can quote keys, so it must not go to another cluster at the addresses.
+    async fn identified(&self, cluster: ClusterId, addresses: &[String]) -> Result<Admin, Error> {
+        Ok(super::conclusion::identified(&self.remote, cluster, addresses).await?.0)
+    }
+
+    async fn within_timeout<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let result = timeout(&self.watch.environment, RESPONSE_TIMEOUT, call).await;
+        result.unwrap_or_else(|_| Err(Error::Blocked("the other cluster did not respond in time".to_owned())))
+    }
+}
+
+impl Findings {
+    /// Adds a problem that both this cluster and `other` report.
+    fn add(&mut self, other: ClusterId, problem: Problem) {
+        self.outgoing.entry(other).or_default().problems.push(problem.clone());
+        self.problems.push(problem);
+    }
+}
+
+/// The schedule of attempts to contact one cluster. The interval doubles with each consecutive failure.
+#[derive(Debug, Default)]
+struct Backoff {
+    interval: Duration,
+    next: Instant,
+    failures: usize,
+}
+
+impl Backoff {
+    /// Starts with another address after each failure, because one node may accept connections but never respond.
+    fn rotate(&self, addresses: &[String]) -> Vec<String> {
+        let (head, tail) = addresses.split_at(self.failures % addresses.len().max(1));
+        [tail, head].concat()
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now >= self.next
+    }
+
+    fn record(&mut self, succeeded: bool, now: Instant) {
+        self.interval = if succeeded {
+            Duration::ZERO
+        } else {
+            (self.interval * 2).clamp(CHECK_INTERVAL, BACKOFF_MAX)
+        };
+        self.next = now + self.interval;
+        self.failures += usize::from(!succeeded);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_lengthen_the_interval() {
+        let (mut backoff, now) = (Backoff::default(), Instant::default());
+        (0..10).for_each(|_| backoff.record(false, now));
+        assert!(!backoff.is_due(now + BACKOFF_MAX / 2) && backoff.is_due(now + BACKOFF_MAX));
+        backoff.record(true, now);
+        assert!(backoff.is_due(now));
+    }
+}
