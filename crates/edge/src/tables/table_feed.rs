@@ -370,9 +370,10 @@ impl TableFeed {
                     command: change.command,
                     time_ms: change.time.0,
                 };
-                let expires_at_ms = match &change.document {
-                    Some(_) => self.expires_at(&change.key).await?,
-                    None => None,
+                let expires_at_ms = match (change.expires_at, &change.document) {
+                    (Some(recorded), _) => recorded.map(|at| at.0),
+                    (None, Some(_)) => self.expires_at(&change.key).await?,
+                    (None, None) => None,
                 };
                 let row = FollowedRow {
                     expires_at_ms,

@@ -6,7 +6,7 @@ use crate::apps::model::usage::UsageStore;
 use crate::log::codec::Codec;
 use crate::state::sessions::Sessions;
 use crate::state::system::{
-    CATALOG_KEY, COMPARISON_KEY, POSITION_KEY, SESSION_PREFIX, STARTS_KEY, put_system, system_row,
+    CATALOG_KEY, COMPARISON_KEY, POSITION_KEY, SESSION_PREFIX, STARTS_KEY, TABLE_DIGESTS_KEY, put_system, system_row,
 };
 use crate::streams::model::ConsumerStore;
 use crate::tables::model::timers::next_due;
@@ -41,6 +41,9 @@ impl Machine {
         if let Some(starts) = system_row(rows, STARTS_KEY)? {
             machine.starts = Arc::new(starts);
         }
+        if let Some((tables, digests)) = system_row(rows, TABLE_DIGESTS_KEY)? {
+            (machine.tracking.tables, machine.tracking.digests) = (Arc::new(tables), digests);
+        }
         Ok(machine)
     }
 
@@ -61,6 +64,10 @@ impl Machine {
         }
         if std::mem::take(&mut self.starts_dirty) {
             put_system(txn, STARTS_KEY, self.starts.to_bytes());
+        }
+        if std::mem::take(&mut self.tracking.is_dirty) {
+            let bytes = [self.tracking.tables.to_bytes(), self.tracking.digests.to_bytes()].concat();
+            put_system(txn, TABLE_DIGESTS_KEY, bytes);
         }
         let consumers = self.consumers.take_dirty().into_iter();
         for (key, row) in consumers.chain(self.usage.take_dirty()) {

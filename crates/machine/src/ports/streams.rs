@@ -89,6 +89,8 @@ pub struct TableChange {
     pub document: Option<Bytes>,
     /// The document's shape.
     pub shape: Shape,
+    /// See [`crate::RowChange::expires_at`].
+    pub expires_at: Option<Option<TimeMs>>,
 }
 
 /// A page of changes.

@@ -6,13 +6,15 @@
 
 use bytes::Bytes;
 
-use crate::command::context::Tables;
+use crate::command::context::{Tables, expiry_time};
 use crate::command::run::WriteOrigin;
-use crate::log::codec::Codec;
+use crate::log::codec::{Codec, Error, Reader};
 use crate::state::effects::Effects;
 use crate::state::machine::Machine;
+use crate::tables::model::timers::{TIMER_TABLE, expiring_row, key_of, owner_of_rows};
 use crate::{
-    Catalog, Decision, Feed, Index, Offset, Shape, StateError, StateRead, SwitchFeed, TableId, feed_of, record, refused,
+    Catalog, Decision, Feature, Feed, Index, Offset, Row, Shape, StateError, StateRead, SwitchFeed, TableId, TimeMs,
+    feed_of, refused,
 };
 
 /// The value of a feed event. The event's key is the row's key.
@@ -28,14 +30,34 @@ pub struct RowChange {
     pub shape: Shape,
     /// The new document, or `None` if the row was deleted.
     pub document: Option<Bytes>,
+    /// The row's expiry time after the change. The outer `None` means that the change was recorded below level 3,
+    /// without that information.
+    pub expires_at: Option<Option<TimeMs>>,
 }
-record!(RowChange {
-    index,
-    position,
-    command,
-    shape,
-    document
-});
+
+impl Codec for RowChange {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.index.encode(out);
+        self.position.encode(out);
+        self.command.encode(out);
+        self.shape.encode(out);
+        self.document.encode(out);
+        if let Some(expires_at) = &self.expires_at {
+            expires_at.encode(out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(RowChange {
+            index: Codec::decode(reader)?,
+            position: Codec::decode(reader)?,
+            command: Codec::decode(reader)?,
+            shape: Codec::decode(reader)?,
+            document: Codec::decode(reader)?,
+            expires_at: (reader.left() > 0).then(|| Codec::decode(reader)).transpose()?,
+        })
+    }
+}
 
 impl Catalog {
     /// Returns a table's feed, if it is enabled.
@@ -110,8 +132,20 @@ impl Machine {
         let Some(feeds) = self.catalog.feeds.get(application) else {
             return Ok(Vec::new());
         };
+        let has_expiry = self.catalog.has(Feature::VerifiedMigrations);
         let mut changes = Vec::new();
         for (id, key, row) in effects.writes.all() {
+            let (id, key, row) = match expiring_row(key).filter(|_| has_expiry && id == TIMER_TABLE) {
+                Some((table, row_key)) if feeds.contains_key(&table) && effects.writes.get(table, row_key).is_none() => {
+                    // Only the expiry time was written.
+                    let stored = state.get(table, row_key)?;
+                    if stored.is_none() || expiry_of(row.as_ref()) == expiry_of(state.get(id, key)?.as_ref()) {
+                        continue;
+                    }
+                    (table, row_key, stored)
+                }
+                _ => (id, key, row.clone()),
+            };
             let Some(feed) = feeds.get(&id) else {
                 continue;
             };
@@ -119,16 +153,26 @@ impl Machine {
             if row.is_none() && state.get(id, key)?.is_none() {
                 continue;
             }
+            let expires_at = has_expiry.then(|| {
+                let timer = effects.writes.get(TIMER_TABLE, &key_of(&owner_of_rows(application, id), key));
+                // A command that writes a row either sets or clears its expiry time.
+                row.as_ref().and(expiry_of(timer.and_then(Option::as_ref)))
+            });
             let change = RowChange {
                 index: author.index,
                 position: author.position as u64,
                 command: author.command.to_owned(),
                 shape: row.as_ref().map_or(Shape(0), |row| row.shape),
-                document: row.as_ref().map(|row| row.document.clone()),
+                document: row.map(|row| row.document),
+                expires_at,
             };
             let stream = feed_of(application, &feed.table);
             changes.push((stream, Bytes::copy_from_slice(key), change.to_bytes()));
         }
         Ok(changes)
     }
+}
+
+fn expiry_of(timer: Option<&Row>) -> Option<TimeMs> {
+    expiry_time(&timer?.document)
 }

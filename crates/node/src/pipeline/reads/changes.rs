@@ -48,6 +48,7 @@ impl Reader {
                 key: event.key.unwrap_or_default(),
                 document: change.document,
                 shape: change.shape,
+                expires_at: change.expires_at,
             })
         };
         let changes = page.events.into_iter().map(change).collect::<Result<_, ReadError>>()?;

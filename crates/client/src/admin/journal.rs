@@ -1,0 +1,51 @@
+//! Calls for the journals from which other clusters migrate applications.
+
+use bytes::Bytes;
+
+use super::Admin;
+use crate::Error;
+use crate::http::{HttpRequest, RetryPolicy, escape};
+use crate::wire::{JournalChanged, JournalList};
+
+impl Admin {
+    /// Lists the journals. A cluster of release 0.2.0 or earlier does not have this route.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn journals(&self) -> Result<JournalList, Error> {
+        self.http.get_json("/v1/journals").await
+    }
+
+    /// Starts to record an application's changes for the cluster with the given id. It is safe to retry.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn add_journal_reader(&self, application: &str, cluster: &str) -> Result<JournalChanged, Error> {
+        let request = HttpRequest::put(reader_path(application, cluster), Bytes::new());
+        self.http.send(&request).await?.json()
+    }
+
+    /// Stops recording an application's changes for the cluster with the given id. It is safe to retry.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn remove_journal_reader(&self, application: &str, cluster: &str) -> Result<JournalChanged, Error> {
+        let request = HttpRequest::delete(reader_path(application, cluster)).repeat(RetryPolicy::Freely);
+        self.http.send(&request).await?.json()
+    }
+
+    /// Reads a page of an application's changes and rows. The request and the response are in the internal binary
+    /// format that clusters use between each other.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn journal_page(&self, application: &str, request: Bytes) -> Result<Bytes, Error> {
+        let request = HttpRequest::post(format!("/v1/journals/{}/pages", escape(application)), request);
+        let request = request.header("content-type", "application/octet-stream");
+        self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
+    }
+}
+
+fn reader_path(application: &str, cluster: &str) -> String {
+    format!("/v1/journals/{}/readers/{}", escape(application), escape(cluster))
+}

@@ -1,0 +1,38 @@
+use serde::{Deserialize, Serialize};
+
+/// The response to `GET /v1/journals`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JournalList {
+    /// The log index that the response reflects.
+    pub index: u64,
+    /// Whether the cluster's level supports journals, and therefore verified migrations.
+    pub enabled: bool,
+    /// The id of the cluster's log history. It changes when the cluster is recovered or restored.
+    pub history: u64,
+    /// The journals, ordered by application.
+    pub journals: Vec<JournalRecord>,
+}
+
+/// The journal of one application, which records its changes for the clusters that migrate it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JournalRecord {
+    /// The application's name.
+    pub application: String,
+    /// The ids of the clusters that read the journal. Changes are recorded only while there is a reader.
+    pub readers: Vec<String>,
+    /// Whether the digests of all tables cover their existing rows.
+    pub has_digests: bool,
+}
+
+/// The response to a request that adds or removes a reader of a journal.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct JournalChanged {
+    /// The index of the log entry that applied the request.
+    pub index: u64,
+}

@@ -1,0 +1,225 @@
+//! The source side of a verified migration: the journal of an application's changes, and its table digests.
+//!
+//! Both are derived from the writes that reach the state, so they cover commands, timers, conversions and imports
+//! alike.
+
+mod digests;
+mod page;
+pub(crate) mod tracker;
+
+use std::collections::BTreeMap;
+
+use crate::command::context::expiry_time;
+use crate::log::codec::Codec;
+use crate::migration::model::journal::{
+    ControlJournal, JournalReader, JournalRecord, JournalStep, RowImage, TrackedChange, journal_of,
+};
+use crate::state::machine::{Machine, World};
+use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
+use crate::{
+    Catalog, ClusterId, Decision, EVENT_VERSION_FIRST, Index, Offset, Row, Serving, Stage, StateError, StateRead,
+    StateTxn, Stop, Subject, TableId, limits, refused,
+};
+
+pub use page::PendingPage;
+
+/// Reads a row with its expiry time. Unlike a command, it also sees a row that has expired but is not deleted yet.
+pub(crate) fn load_image(
+    state: &dyn StateRead,
+    application: &str,
+    table: TableId,
+    key: &[u8],
+) -> Result<Option<RowImage>, StateError> {
+    let row = state.get(table, key)?;
+    row.map(|row| image_of(state, Some(application), table, key, row))
+        .transpose()
+}
+
+/// Adds the expiry time to a row. `expiring` is the application, or `None` if no row of the table expires.
+fn image_of(
+    state: &dyn StateRead,
+    expiring: Option<&str>,
+    table: TableId,
+    key: &[u8],
+    row: Row,
+) -> Result<RowImage, StateError> {
+    let timer = match expiring {
+        Some(application) => state.get(TIMER_TABLE, &key_of(&owner_of_rows(application, table), key))?,
+        None => None,
+    };
+    Ok(RowImage {
+        shape: row.shape,
+        document: row.document,
+        expires_at: timer.and_then(|timer| expiry_time(&timer.document)),
+    })
+}
+
+/// Starts to record changes for `predecessor`, which has just handed over, so that the takeover can be reverted.
+pub(crate) fn record_for_revert(catalog: &mut Catalog, predecessor: ClusterId, index: Index) {
+    let migrations = catalog.migrations_from(predecessor);
+    let verified = migrations.filter(|(id, ..)| catalog.replications.contains_key(id));
+    let applications: Vec<String> = verified.map(|(.., one)| one.plan.application.clone()).collect();
+    for application in applications {
+        let reader = JournalReader {
+            since: index,
+            at_switch: Some(BTreeMap::new()),
+            ..JournalReader::default()
+        };
+        let journal = catalog.journals.entry(application).or_default();
+        journal.readers.insert(predecessor, reader);
+    }
+}
+
+impl Machine {
+    /// Applies a step of a journal, or rejects it.
+    pub(crate) fn control_journal(
+        &mut self,
+        index: Index,
+        request: ControlJournal,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let ControlJournal { application, step } = request;
+        let readers = self.catalog.journals.get(&application).map(|journal| &journal.readers);
+        let is_reader = |cluster| readers.is_some_and(|readers| readers.contains_key(&cluster));
+        match step {
+            JournalStep::AddReader { cluster } if !is_reader(cluster) => {
+                if self.catalog.active_version(&application).is_none() {
+                    let reason = self.catalog.no_application(&application).message();
+                    return Ok(refused("migration_invalid", reason));
+                }
+                let max = limits::SUCCESSORS_MAX;
+                if readers.is_some_and(|readers| readers.len() >= max) {
+                    let reason = format!("{max} clusters already read the journal of {application}: remove unused readers");
+                    return Ok(refused("migration_invalid", reason));
+                }
+                let reader = JournalReader {
+                    since: index,
+                    ..JournalReader::default()
+                };
+                let journal = self.catalog_mut().journals.entry(application).or_default();
+                journal.readers.insert(cluster, reader);
+            }
+            JournalStep::RemoveReader { cluster } if is_reader(cluster) => {
+                let journal = self.catalog_mut().journals.entry(application).or_default();
+                journal.readers.remove(&cluster);
+            }
+            JournalStep::AddReader { .. } | JournalStep::RemoveReader { .. } => {}
+            JournalStep::Backfill => self.backfill_digests(&application, &*world.txn)?,
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Adds the changes of the entry at `index` to the table digests and the journals.
+    pub(crate) fn record_changes(&mut self, index: Index, changes: &[TrackedChange], txn: &mut dyn StateTxn) {
+        let mut by_application: BTreeMap<String, Vec<&TrackedChange>> = BTreeMap::new();
+        for table in changes.chunk_by(|one, other| one.table == other.table) {
+            if let Some(application) = self.update_digest(table) {
+                by_application.entry(application).or_default().extend(table);
+            }
+        }
+        for (application, changes) in by_application {
+            let readers = self.catalog.journals.get(&application).map(|journal| &journal.readers);
+            let Some(readers) = readers.filter(|readers| !readers.is_empty()) else {
+                continue;
+            };
+            let needs_before = readers.values().any(|reader| reader.at_switch.is_some());
+            let stream = journal_of(&application);
+            for (position, change) in changes.iter().enumerate() {
+                let record = JournalRecord {
+                    index,
+                    table: change.table,
+                    before: change.before.clone().filter(|_| needs_before),
+                    after: change.after.clone(),
+                    is_last: position + 1 == changes.len(),
+                };
+                self.trail.clear();
+                self.emit(&stream, (Some(&change.key), &record.to_bytes()), EVENT_VERSION_FIRST, txn);
+                self.position.digest.chain(&self.trail);
+            }
+        }
+    }
+
+    /// Brings the journals and the table digests up to date with the catalog, after the entry at `index` changed it.
+    pub(crate) fn reconcile_journals(&mut self, index: Index, state: &dyn StateRead) -> Result<(), StateError> {
+        let applications: Vec<String> = self.catalog.journals.keys().cloned().collect();
+        for application in &applications {
+            self.remove_obsolete_readers(application);
+        }
+        self.track_tables(index, state)?;
+        for application in &applications {
+            self.record_reader_starts(application, index);
+        }
+        Ok(())
+    }
+
+    /// Removes the readers that no longer need the journal, and then the journal itself if it has no purpose left.
+    fn remove_obsolete_readers(&mut self, application: &str) {
+        let Some(journal) = self.catalog.journals.get(application) else {
+            return;
+        };
+        let exists = self.catalog.applications.contains_key(application);
+        let mut readers = journal.readers.clone();
+        readers.retain(|cluster, reader| exists && self.catalog.needs_journal(*cluster, reader));
+        let is_unread = readers.is_empty();
+        if readers.len() < journal.readers.len() {
+            let journal = self.catalog_mut().journals.entry(application.to_owned()).or_default();
+            journal.readers = readers;
+        }
+        if !is_unread {
+            return;
+        }
+        let stream = journal_of(application);
+        let end = self.journal_end(application);
+        if self.starts.get(&stream).copied().unwrap_or_default() < end {
+            self.stream_starts_mut().insert(stream, end);
+        }
+        let mut migrations = self.catalog.migrations();
+        let is_target = migrations.any(|(id, _, migration)| {
+            migration.plan.application == application && self.catalog.replications.contains_key(&id)
+        });
+        drop(migrations);
+        // A cluster that has handed over retains its digests, so that a revert does not have to wait for a backfill.
+        if !exists || (!is_target && self.catalog.serves()) {
+            self.catalog_mut().journals.remove(application);
+        }
+    }
+
+    /// Records the starting point of the readers that the entry at `index` added.
+    fn record_reader_starts(&mut self, application: &str, index: Index) {
+        let journal = self.catalog.journals.get(application);
+        if !journal.is_some_and(|journal| journal.readers.values().any(|reader| reader.since == index)) {
+            return;
+        }
+        let (offset, digests) = (self.journal_end(application), self.table_digests_of(application));
+        let journal = self.catalog_mut().journals.entry(application.to_owned()).or_default();
+        for reader in journal.readers.values_mut().filter(|reader| reader.since == index) {
+            reader.offset = offset;
+            if let Some(at_switch) = &mut reader.at_switch {
+                at_switch.clone_from(&digests);
+            }
+        }
+    }
+
+    fn journal_end(&self, application: &str) -> Offset {
+        let end = self.position.streams.get(&journal_of(application));
+        end.copied().unwrap_or_default()
+    }
+}
+
+impl Catalog {
+    /// Returns false if a reader has taken over since it was added, or if it was added for a revert that is no longer
+    /// possible.
+    fn needs_journal(&self, cluster: ClusterId, reader: &JournalReader) -> bool {
+        if let Serving::HandedOver { fence, index } = &self.cluster.service.serving
+            && fence.to == cluster
+            && reader.since <= *index
+        {
+            return false;
+        }
+        reader.at_switch.is_none()
+            || self.changes.values().any(|change| {
+                matches!(&change.subject, Subject::Takeover(takeover) if takeover.plan.cluster == cluster)
+                    && change.stage == Stage::Switched
+            })
+    }
+}

@@ -1,0 +1,301 @@
+//! Serves the pages that the target cluster of a verified migration reads.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::digests::ScanBudget;
+use crate::command::context::expiry::has_holds;
+use crate::command::context::{CommandContext, Tables};
+use crate::log::codec::Codec;
+use crate::migration::model::journal::{
+    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowsDigest, SourceChange,
+    SourcePage, SourceRow, SourceTable, journal_of,
+};
+use crate::state::machine::Machine;
+use crate::tables::model::timers::holds::Scope;
+use crate::{
+    Applications, Catalog, Event, Index, Misuse, Offset, ReadError, Row, Shape, StateError, StateRead, TableId, TimeMs,
+    limits,
+};
+
+/// An upper bound for the encoded size of a row or a change, excluding its key and documents.
+const ROW_OVERHEAD_BYTES: usize = 96;
+
+/// A page whose tables have been read, and whose changes are still to be read from the journal's stream.
+#[derive(Debug)]
+pub struct PendingPage {
+    catalog: Arc<Catalog>,
+    application: String,
+    page: SourcePage,
+    /// The journal's end offset at the page's index.
+    end: Offset,
+    /// The requested tables that exist, in the request's order. A request may name a table more than once.
+    tables: Vec<PageTable>,
+}
+
+/// A requested table.
+#[derive(Debug)]
+struct PageTable {
+    id: TableId,
+    position: usize,
+    name: String,
+    /// The shape in which rows are sent.
+    shape: Shape,
+    /// The scanned rows, in their stored shape.
+    scanned: Vec<(Bytes, RowImage)>,
+}
+
+impl Machine {
+    /// Reads the state of the requested tables, as of the applied index. [`PendingPage::finish`] completes the page.
+    ///
+    /// # Errors
+    /// Fails if the application is not active, or if the state cannot be read.
+    pub fn source_page(
+        &self,
+        application: &str,
+        request: &PageRequest,
+        state: &dyn StateRead,
+    ) -> Result<PendingPage, ReadError> {
+        let Some(tables) = Tables::of(&self.catalog, application) else {
+            return Err(self.catalog.inactive_read_error(application));
+        };
+        let journal = self.catalog.journals.get(application);
+        let reader = journal.and_then(|journal| journal.readers.get(&request.reader));
+        let (status, next) = self.start_of_page(application, reader, request.from);
+        let mut pending = PendingPage {
+            catalog: self.catalog.clone(),
+            application: application.to_owned(),
+            page: SourcePage {
+                cluster: self.catalog.cluster.id,
+                index: self.applied(),
+                version: tables.version.manifest.version,
+                status,
+                changes: Vec::new(),
+                partial_entry: None,
+                next,
+                is_current: false,
+                tables: Vec::new(),
+            },
+            end: self.journal_end(application),
+            tables: Vec::new(),
+        };
+        let at_switch = reader.and_then(|reader| Some((reader.since, reader.at_switch.as_ref()?)));
+        let at_switch = at_switch.filter(|_| request.from == JournalPosition::Switch);
+        self.read_tables(&tables, request, at_switch, state, &mut pending)
+            .map_err(|error| ReadError::Unavailable(error.to_string()))?;
+        Ok(pending)
+    }
+
+    /// Returns whether the journal continues at `from`, and the position at which the page starts.
+    fn start_of_page(
+        &self,
+        application: &str,
+        reader: Option<&JournalReader>,
+        from: JournalPosition,
+    ) -> (PageStatus, JournalCursor) {
+        let end = JournalCursor {
+            history: self.catalog.history().map_or(0, |history| history.0),
+            since: reader.map_or(Index(0), |reader| reader.since),
+            offset: self.journal_end(application),
+        };
+        let Some(reader) = reader else {
+            return (PageStatus::UnknownReader, end);
+        };
+        let offset = match from {
+            JournalPosition::End => Some(end.offset),
+            JournalPosition::Switch => reader.at_switch.as_ref().map(|_| reader.offset),
+            JournalPosition::After { cursor } => {
+                ((cursor.history, cursor.since) == (end.history, end.since)).then_some(cursor.offset)
+            }
+        };
+        let start = self.starts.get(&journal_of(application)).copied().unwrap_or_default();
+        match offset.filter(|offset| (start..=end.offset).contains(offset)) {
+            Some(offset) => (PageStatus::Continuous, JournalCursor { offset, ..end }),
+            None => (PageStatus::Gap, end),
+        }
+    }
+
+    fn read_tables(
+        &self,
+        tables: &Tables<'_>,
+        request: &PageRequest,
+        at_switch: Option<(Index, &BTreeMap<String, RowsDigest>)>,
+        state: &dyn StateRead,
+        pending: &mut PendingPage,
+    ) -> Result<(), StateError> {
+        let application = &tables.version.manifest.application;
+        // While expiry times are being recomputed, the stored ones are not final, so no digest may confirm them.
+        let is_settled = !has_holds(&self.catalog, application) || Scope::Files.load(state)?.is_none();
+        let mut budget = ScanBudget {
+            rows: usize::try_from(request.rows_max).map_or(limits::SCAN_ROWS_MAX, |rows| rows.min(limits::SCAN_ROWS_MAX)),
+            bytes: limits::SOURCE_PAGE_BYTES,
+        };
+        let mut scans = request.tables.iter().filter(|table| table.scan_after.is_some()).count();
+        for (position, wanted) in request.tables.iter().enumerate() {
+            let found = tables.id(&wanted.name).zip(tables.version.manifest.table(&wanted.name));
+            let Some((id, spec)) = found else {
+                pending.page.tables.push(None);
+                continue;
+            };
+            let since = self.tracking.digests.get(&id).map_or(Index(0), |tracked| tracked.since);
+            let at_switch = at_switch.filter(|(switched, _)| since <= *switched);
+            let mut table = SourceTable {
+                since,
+                digest: self.table_digest(id).filter(|_| is_settled),
+                digest_at_switch: at_switch.and_then(|(_, digests)| digests.get(&wanted.name).copied()),
+                rows: Vec::new(),
+                is_scanned: false,
+            };
+            let mut scanned = Vec::new();
+            if let (Some(after), PageStatus::Continuous) = (&wanted.scan_after, pending.page.status) {
+                // Each scan gets an equal part of what the earlier ones have left.
+                let (rows, bytes) = (budget.rows.div_ceil(scans), budget.bytes.div_ceil(scans));
+                let (images, is_scanned) = self.scan_images(state, application, id, after, &mut ScanBudget { rows, bytes })?;
+                let used = images.iter().map(|(key, image)| key.len() + image.document.len());
+                budget.bytes = budget.bytes.saturating_sub(used.sum());
+                budget.rows -= images.len();
+                scans -= 1;
+                table.is_scanned = is_scanned;
+                scanned = images;
+            }
+            pending.page.tables.push(Some(table));
+            let (name, shape) = (wanted.name.clone(), spec.shape.min(wanted.shape_max.unwrap_or(spec.shape)));
+            pending.tables.push(PageTable { id, position, name, shape, scanned });
+        }
+        Ok(())
+    }
+}
+
+impl PendingPage {
+    /// Returns the journal's stream, and the offsets of the events that the page needs in order to be current.
+    #[must_use]
+    pub fn events_needed(&self) -> (String, Range<Offset>) {
+        (journal_of(&self.application), self.page.next.offset..self.end)
+    }
+
+    /// Completes the page. `events` are consecutive events from the start of [`PendingPage::events_needed`], or `None`
+    /// if they have been trimmed in the meantime.
+    ///
+    /// # Errors
+    /// Fails if an event cannot be decoded, or if the code that converts a shape is not available yet.
+    pub fn finish(mut self, events: Option<&[Event]>, converter: &mut dyn Applications) -> Result<SourcePage, ReadError> {
+        let catalog = self.catalog.clone();
+        let Some(tables) = Tables::of(&catalog, &self.application) else {
+            return Err(catalog.inactive_read_error(&self.application));
+        };
+        let mut context = CommandContext::reading(&tables, &NoRows, converter, TimeMs(0), self.page.index);
+        let mut bytes = 0;
+        let filled = self.add_changes(events, &mut context, &mut bytes);
+        let filled = filled.and_then(|()| self.add_rows(&mut context, &mut bytes));
+        drop(context);
+        converter.end_entry();
+        filled.map(|()| self.page)
+    }
+
+    fn add_changes(
+        &mut self,
+        events: Option<&[Event]>,
+        context: &mut CommandContext<'_>,
+        bytes: &mut usize,
+    ) -> Result<(), ReadError> {
+        let page = &mut self.page;
+        let Some(events) = events else {
+            (page.status, page.next.offset) = (PageStatus::Gap, self.end);
+            return Ok(());
+        };
+        for event in events {
+            if event.offset != page.next.offset || event.offset >= self.end || *bytes >= limits::SOURCE_PAGE_BYTES {
+                break;
+            }
+            let record = JournalRecord::from_bytes(&event.value)
+                .map_err(|error| ReadError::Damaged(format!("cannot decode a journal record: {error}")))?;
+            page.next.offset.0 += 1;
+            page.partial_entry = (!record.is_last).then_some(record.index);
+            let key = event.key.clone().unwrap_or_default();
+            for table in self.tables.iter().filter(|table| table.id == record.table) {
+                let mut send = |image: &Option<RowImage>| {
+                    let row = image.clone().map(|image| table.row(context, &key, image, bytes));
+                    row.transpose()
+                };
+                let (before, after) = (send(&record.before)?, send(&record.after)?);
+                *bytes += key.len() + ROW_OVERHEAD_BYTES;
+                page.changes.push(SourceChange {
+                    index: record.index,
+                    table: table.position as u64,
+                    key: key.clone(),
+                    before,
+                    after,
+                });
+            }
+        }
+        page.is_current = page.status == PageStatus::Continuous && page.next.offset == self.end;
+        Ok(())
+    }
+
+    fn add_rows(&mut self, context: &mut CommandContext<'_>, bytes: &mut usize) -> Result<(), ReadError> {
+        for table in &mut self.tables {
+            let images = std::mem::take(&mut table.scanned);
+            let Some(Some(sent)) = self.page.tables.get_mut(table.position) else {
+                continue;
+            };
+            sent.is_scanned &= self.page.is_current;
+            for (key, image) in images {
+                if !self.page.is_current || *bytes >= limits::SOURCE_PAGE_BYTES {
+                    sent.is_scanned = false;
+                    break;
+                }
+                let row = table.row(context, &key, image, bytes)?;
+                *bytes += key.len() + ROW_OVERHEAD_BYTES;
+                sent.rows.push((key, row));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PageTable {
+    /// Converts a row to the shape in which it is sent, and adds the size of its document to `bytes`.
+    fn row(
+        &self,
+        context: &mut CommandContext<'_>,
+        key: &[u8],
+        mut image: RowImage,
+        bytes: &mut usize,
+    ) -> Result<SourceRow, ReadError> {
+        let hash = image.hash(key);
+        if image.shape != self.shape {
+            let version = context.tables().version;
+            match context.convert(version, &self.name, key, &image.document, image.shape, self.shape) {
+                Ok(document) => (image.document, image.shape) = (document, self.shape),
+                // The target reports the row, where an operator can skip it.
+                Err(Misuse::Failed(_)) => {}
+                Err(Misuse::Stop(stop)) => return Err(ReadError::Unavailable(stop.reason().to_owned())),
+            }
+        }
+        *bytes += image.document.len();
+        Ok(SourceRow { image, hash })
+    }
+}
+
+/// The state for shape conversions, which cannot read rows.
+struct NoRows;
+
+impl StateRead for NoRows {
+    fn get(&self, _: TableId, _: &[u8]) -> Result<Option<Row>, StateError> {
+        Ok(None)
+    }
+
+    fn scan(
+        &self,
+        _: TableId,
+        _: &[u8],
+        _: Option<&[u8]>,
+        _: bool,
+        _: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! A wrapper around an entry's transaction that notices every write to a tracked row or to its expiry time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::image_of;
+use crate::migration::model::journal::{RowImage, TrackedChange, TrackedTables};
+use crate::tables::model::timers::{TIMER_TABLE, expiring_row};
+use crate::{Catalog, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
+
+/// A transaction that remembers the original state of each tracked row before the first write to it.
+pub(crate) struct Tracker<'a> {
+    txn: &'a mut dyn StateTxn,
+    tables: Arc<TrackedTables>,
+    /// The catalog at the start of the entry.
+    catalog: &'a Catalog,
+    originals: BTreeMap<(TableId, Bytes), Option<RowImage>>,
+    /// The first failure to read an original. `put` and `delete` cannot return it.
+    error: Option<StateError>,
+}
+
+impl<'a> Tracker<'a> {
+    pub(crate) fn new(txn: &'a mut dyn StateTxn, tables: Arc<TrackedTables>, catalog: &'a Catalog) -> Tracker<'a> {
+        Tracker {
+            txn,
+            tables,
+            catalog,
+            originals: BTreeMap::new(),
+            error: None,
+        }
+    }
+
+    /// Returns the rows that differ from their originals, ordered by table and key. `catalog` is the catalog at the end
+    /// of the entry.
+    pub(crate) fn into_changes(mut self, catalog: &Catalog) -> Result<Vec<TrackedChange>, StateError> {
+        if let Some(error) = self.error {
+            return Err(error);
+        }
+        let mut changes = Vec::with_capacity(self.originals.len());
+        for ((table, key), before) in std::mem::take(&mut self.originals) {
+            let after = self.load(catalog, table, &key)?;
+            if before != after {
+                changes.push(TrackedChange {
+                    table,
+                    key,
+                    before,
+                    after,
+                });
+            }
+        }
+        Ok(changes)
+    }
+
+    fn load(&self, catalog: &Catalog, table: TableId, key: &[u8]) -> Result<Option<RowImage>, StateError> {
+        let expiring = self.tables.get(&table).filter(|_| catalog.expiring.contains(&table));
+        let row = self.txn.get(table, key)?;
+        row.map(|row| image_of(&*self.txn, expiring.map(String::as_str), table, key, row))
+            .transpose()
+    }
+
+    fn before_write(&mut self, table: TableId, key: &[u8]) {
+        let row = match table {
+            TIMER_TABLE => expiring_row(key),
+            _ => Some((table, key)),
+        };
+        let Some((table, key)) = row.filter(|(table, _)| self.tables.contains_key(table)) else {
+            return;
+        };
+        let row = (table, Bytes::copy_from_slice(key));
+        if self.originals.contains_key(&row) {
+            return;
+        }
+        match self.load(self.catalog, table, key) {
+            Ok(original) => drop(self.originals.insert(row, original)),
+            Err(error) => self.error = self.error.take().or(Some(error)),
+        }
+    }
+}
+
+impl StateRead for Tracker<'_> {
+    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
+        self.txn.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: TableId,
+        start: &[u8],
+        end: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
+        self.txn.scan(table, start, end, reverse, visit)
+    }
+}
+
+impl StateTxn for Tracker<'_> {
+    fn put(&mut self, table: TableId, key: &[u8], row: Row) {
+        self.before_write(table, key);
+        self.txn.put(table, key, row);
+    }
+
+    fn delete(&mut self, table: TableId, key: &[u8]) {
+        self.before_write(table, key);
+        self.txn.delete(table, key);
+    }
+
+    fn replace(
+        &mut self,
+        table: TableId,
+        key: &[u8],
+        row: Option<(Row, RowHash)>,
+    ) -> Result<Option<RowHash>, StateError> {
+        self.before_write(table, key);
+        self.txn.replace(table, key, row)
+    }
+
+    fn emit(&mut self, stream: &str, event: EventView<'_>) {
+        self.txn.emit(stream, event);
+    }
+
+    fn emit_batch(&mut self, stream: &str, base: Offset, batch: Bytes) {
+        self.txn.emit_batch(stream, base, batch);
+    }
+}
