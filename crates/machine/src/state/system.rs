@@ -3,19 +3,40 @@
 use crate::log::codec::Codec;
 use crate::{Row, StateError, StateRead, StateTxn, TableId};
 
+/// The tables that do not belong to an application, with their ids.
+#[derive(Clone, Copy)]
+pub(crate) enum ReservedTable {
+    System = 0,
+    Modules = 1,
+    Node = 2,
+    Timers = 3,
+    ClientState = 4,
+    Kafka = 5,
+    Origins = 6,
+    Archive = 15,
+}
+
+impl ReservedTable {
+    pub(crate) const fn id(self) -> TableId {
+        TableId(self as u32)
+    }
+}
+
 /// The table of the state machine's own rows.
-pub const SYSTEM_TABLE: TableId = TableId(0);
+pub const SYSTEM_TABLE: TableId = ReservedTable::System.id();
 /// The table of module chunks.
-pub(crate) const MODULE_TABLE: TableId = TableId(1);
+pub(crate) const MODULE_TABLE: TableId = ReservedTable::Modules.id();
 /// The staging table for the client state that is transferred in a takeover. It is used until this cluster starts to
 /// serve.
-pub(crate) const CLIENT_STATE_TABLE: TableId = TableId(4);
+pub(crate) const CLIENT_STATE_TABLE: TableId = ReservedTable::ClientState.id();
 /// The table of Kafka producers, groups and compacted partitions.
-pub(crate) const KAFKA_TABLE: TableId = TableId(5);
+pub(crate) const KAFKA_TABLE: TableId = ReservedTable::Kafka.id();
+/// The table that records where migrated rows came from, and the pending work of verified migrations.
+pub(crate) const ORIGIN_TABLE: TableId = ReservedTable::Origins.id();
 /// The table of the archived versions of all applications.
-pub(crate) const ARCHIVE_TABLE: TableId = TableId(15);
+pub(crate) const ARCHIVE_TABLE: TableId = ReservedTable::Archive.id();
 /// The table that is reserved for node-local rows. The state machine never reads it.
-pub const NODE_TABLE: TableId = TableId(2);
+pub const NODE_TABLE: TableId = ReservedTable::Node.id();
 /// The lowest id of an application table.
 pub(crate) const TABLE_FIRST: TableId = TableId(16);
 /// The key prefix of sessions in the system table. The big-endian session id follows.
@@ -27,6 +48,8 @@ pub(crate) const CONSUMER_PREFIX: &[u8] = b"consumer/";
 pub(crate) const USAGE_PREFIX: &[u8] = b"usage/";
 /// The key of the row that stores the start offsets of trimmed streams.
 pub(crate) const STARTS_KEY: &[u8] = b"starts";
+/// The key of the row that stores the table digests.
+pub(crate) const TABLE_DIGESTS_KEY: &[u8] = b"table-digests";
 pub(crate) const COMPARISON_KEY: &[u8] = b"comparison";
 pub(crate) const CATALOG_KEY: &[u8] = b"catalog";
 pub(crate) const POSITION_KEY: &[u8] = b"position";

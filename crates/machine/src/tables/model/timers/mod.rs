@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::json;
 use crate::manifest::is_name;
+use crate::state::system::ReservedTable;
 use crate::{StateError, StateRead, TableId, TimeMs, numbered, record};
 
 /// The table name under which an application accesses its timers. It is not a valid name for an ordinary table.
@@ -18,6 +19,14 @@ pub(crate) fn owner_of_rows(application: &str, table: TableId) -> String {
     format!("{application}/{}", table.0)
 }
 
+/// Returns the table and key of the row whose expiry time is stored under `by_key` in the timer table, if any.
+pub(crate) fn expiring_row(by_key: &[u8]) -> Option<(TableId, &[u8])> {
+    let rest = by_key.strip_prefix(&[BY_KEY])?;
+    let (owner, key) = rest.split_at(rest.iter().position(|byte| *byte == 0)?);
+    let (_, table) = std::str::from_utf8(owner).ok()?.split_once('/')?;
+    Some((TableId(table.parse().ok()?), &key[1..]))
+}
+
 /// Returns the name of the stream that reports an application's refused and failed timers.
 #[must_use]
 pub(crate) fn failed_timers_of(application: &str) -> String {
@@ -25,7 +34,7 @@ pub(crate) fn failed_timers_of(application: &str) -> String {
 }
 
 /// Holds the timers of all applications.
-pub(crate) const TIMER_TABLE: TableId = TableId(3);
+pub(crate) const TIMER_TABLE: TableId = ReservedTable::Timers.id();
 /// The prefix of the timer rows. It is followed by the owner, a zero byte and the key.
 pub(crate) const BY_KEY: u8 = 0;
 /// The prefix of the time index. It is followed by the due time, the owner, a zero byte and the key.
