@@ -75,7 +75,7 @@ impl Mapping {
     }
 
     fn check_other_migrations(&self, catalog: &Catalog, plan: &PlanMigration) -> Result<(), String> {
-        // A table that is imported with a command is identified by its nominal target, so that it is imported only once.
+        // The nominal target of a command counts too, so that two migrations do not send the same rows.
         let filled = |mapping: &Mapping, plan: &PlanMigration| {
             let mut tables = mapping.target_tables(plan);
             let commands = plan.tables.iter().filter(|spec| !spec.command.is_empty());

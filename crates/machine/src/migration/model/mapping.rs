@@ -272,7 +272,7 @@ impl Patch {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct PatchedRow {
     pub(crate) image: Option<RowImage>,
-    /// Whether the row exists without its main part. Such a row is deleted with its last field, whereas a row whose main
-    /// part is `{}` remains.
+    /// Whether the row exists without its main part. Such a row is deleted with its last field, whereas a row whose
+    /// main part is `{}` remains.
     pub(crate) lacks_main_part: bool,
 }
