@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::plan::Suite;
 use crate::run::{Report, run};
 use crate::script::Script;
 
@@ -76,7 +77,13 @@ pub enum Bound {
 
 /// Runs seeds from `first` until `bound` is reached, on `threads` threads. Calls `on_failure` for each failure as it occurs.
 #[allow(clippy::disallowed_methods)] // Real time only bounds the exploration, and does not affect any run.
-pub fn explore(first: u64, bound: Bound, threads: usize, on_failure: impl Fn(u64, &str) + Sync) -> Exploration {
+pub fn explore(
+    suite: Suite,
+    first: u64,
+    bound: Bound,
+    threads: usize,
+    on_failure: impl Fn(u64, &str) + Sync,
+) -> Exploration {
     let (next, began) = (AtomicU64::new(first), Instant::now());
     let explored = Mutex::new(Exploration::default());
     on_threads(threads, || {
@@ -88,7 +95,7 @@ pub fn explore(first: u64, bound: Bound, threads: usize, on_failure: impl Fn(u64
         if is_over {
             return None;
         }
-        let report = run_isolated(&crate::plan::plan(seed), false);
+        let report = run_isolated(&suite.plan(seed), false);
         explored.lock().add(seed, report, &on_failure);
         Some(())
     });

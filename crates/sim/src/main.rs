@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use sim::explore::{Bound, explore, run_isolated};
 use sim::oracles::logged_errors;
-use sim::plan::plan;
+use sim::plan::Suite;
 use sim::run::Report;
 use sim::script::Script;
 use sim::shrink::shrink;
@@ -16,6 +16,9 @@ use sim::shrink::shrink;
 /// Simulate whole clusters deterministically: the same seed always gives the same run
 #[derive(Debug, Parser)]
 struct Arguments {
+    /// The generator of plans
+    #[arg(long, value_enum, default_value_t = Suite::General, global = true)]
+    suite: Suite,
     /// Run the plan of this seed
     #[arg(long)]
     seed: Option<u64>,
@@ -81,12 +84,12 @@ fn main() -> ExitCode {
 fn dispatch(arguments: &Arguments) -> anyhow::Result<bool> {
     match &arguments.verb {
         Some(Verb::Plan { seed }) => {
-            print!("{}", plan(*seed));
+            print!("{}", arguments.suite.plan(*seed));
             Ok(true)
         }
         Some(Verb::Shrink { seed }) => {
             let report_progress = |script: &Script| eprintln!("{} statements left", script.statements.len());
-            match shrink(&plan(*seed), report_progress) {
+            match shrink(&arguments.suite.plan(*seed), report_progress) {
                 Some(script) => print!("{script}"),
                 None => println!("seed {seed} does not fail"),
             }
@@ -116,7 +119,7 @@ fn dispatch(arguments: &Arguments) -> anyhow::Result<bool> {
 }
 
 fn run_seed(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
-    let report = run_isolated(&plan(seed), arguments.trace.is_some())?;
+    let report = run_isolated(&arguments.suite.plan(seed), arguments.trace.is_some())?;
     if let Some(path) = &arguments.trace {
         std::fs::write(path, &report.trace_text)?;
     }
@@ -138,10 +141,20 @@ fn print_report(what: &str, report: &Report) -> bool {
 }
 
 fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
-    let report_progress = |seed: u64, failure: &str| {
-        println!("seed {seed}: {failure}\n  cargo run --release -p sim -- --seed {seed}");
+    let suite = match arguments.suite {
+        Suite::General => "",
+        Suite::Migration => " --suite migration",
     };
-    let explored = explore(arguments.first, bound, arguments.threads, report_progress);
+    let report_progress = |seed: u64, failure: &str| {
+        println!("seed {seed}: {failure}\n  cargo run --release -p sim --{suite} --seed {seed}");
+    };
+    let explored = explore(
+        arguments.suite,
+        arguments.first,
+        bound,
+        arguments.threads,
+        report_progress,
+    );
     println!(
         "{} seeds, {:.0} seeds per minute, {:.0} simulated seconds, {} commands acknowledged, {} failures",
         explored.seeds,

@@ -1,7 +1,9 @@
 //! Runs a fixed set of seeds, and checks that runs are deterministic.
 
 use sim::explore::{run_all, run_isolated};
-use sim::plan::plan;
+use sim::plan::{Suite, plan};
+use sim::script::{Action, Statement};
+use sim::workloads::MigrationStep;
 
 /// Seeds with short runs: episodes, mixed faults on two to five nodes, an entry that fails at startup, and takeovers.
 const SEEDS: [u64; 12] = [1, 2, 5, 12, 15, 152, 246, 395, 1072, 2078, 2264, 2404];
@@ -18,6 +20,23 @@ fn fixed_seeds_pass() {
             report.acknowledged > 20,
             "seed {seed}: too few commands were acknowledged for the run to be meaningful"
         );
+    }
+}
+
+/// Seeds of the migration suite that together perform every step.
+const MIGRATION_SEEDS: [u64; 3] = [1, 2, 3];
+
+#[test]
+fn migrated_state_equals_the_model() {
+    let scripts = MIGRATION_SEEDS.map(|seed| Suite::Migration.plan(seed));
+    for step in MigrationStep::ALL {
+        let statement = Statement::Now(Action::Step(step));
+        assert!(scripts.iter().any(|it| it.statements.contains(&statement)), "{step:?}");
+    }
+    for (seed, report) in MIGRATION_SEEDS.into_iter().zip(run_all(&scripts).expect("runs")) {
+        if let Some(violation) = report.violation {
+            panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite migration --seed {seed}");
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod episodes;
 mod faults;
+mod migrations;
 mod recoveries;
 mod takeovers;
 
@@ -15,7 +16,27 @@ use crate::script::{Action, NodeSelector, Script, Statement};
 use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 use faults::Fault;
 
-/// Returns the script for a seed.
+/// A generator of plans. Each has its own sequence of seeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Suite {
+    /// Episodes, mixed faults, takeovers and recoveries
+    General,
+    /// Migrations of every kind of state, compared with a model
+    Migration,
+}
+
+impl Suite {
+    /// Returns the script for a seed.
+    #[must_use]
+    pub fn plan(self, seed: u64) -> Script {
+        match self {
+            Suite::General => plan(seed),
+            Suite::Migration => migrations::plan(seed),
+        }
+    }
+}
+
+/// Returns the script for a seed of the general suite.
 #[must_use]
 pub fn plan(seed: u64) -> Script {
     takeovers::plan(seed)
@@ -291,10 +312,12 @@ mod tests {
     #[test]
     fn plan_is_deterministic_and_round_trips() {
         for seed in 1..200 {
-            let script = plan(seed);
-            assert_eq!(script, plan(seed));
-            let read: Script = script.to_string().parse().expect("a script");
-            assert_eq!(read, script);
+            for suite in [Suite::General, Suite::Migration] {
+                let script = suite.plan(seed);
+                assert_eq!(script, suite.plan(seed));
+                let read: Script = script.to_string().parse().expect("a script");
+                assert_eq!(read, script);
+            }
         }
         assert_ne!(plan(1).statements, plan(2).statements);
     }

@@ -115,7 +115,7 @@ impl Plan {
     }
 
     /// Restarts a leader or a whole cluster at a step of the next takeover.
-    fn draw_restart(&mut self, at: Nanos, first: Number) {
+    pub(super) fn draw_restart(&mut self, at: Nanos, first: Number) {
         let (event, down_ms) = (self.takeover_event(), self.rng.between(1, 1000));
         let targets = match self.rng.below(4) {
             0 => vec![NodeSelector::Leader],

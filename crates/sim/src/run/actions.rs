@@ -132,6 +132,7 @@ impl Run {
             Action::RaiseSecond => self.raise(&self.second_operator),
             Action::Migrate => self.migrate(),
             Action::Switch(hold_ms) => self.switch(*hold_ms),
+            Action::Step(step) => self.workloads.queue(*step),
             Action::Reopen => self.reopen(),
             Action::RecoverFounder => self.recover_founder(),
             Action::OpenSessions => self.open_sessions(),

@@ -31,7 +31,7 @@ use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
 use crate::script::{Action, Event, Script, Statement};
-use crate::workloads::{Workload, Workloads};
+use crate::workloads::Workloads;
 use crate::world::{Host, Incarnation, IncarnationId, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
 
 /// The operator's machine. The clients' machines have the following numbers.
@@ -230,7 +230,8 @@ impl Run {
                 Statement::Await(event, limit) => self.await_event(event, limit)?,
                 Statement::Until(condition) => {
                     if !self.until(UNTIL_MAX, |run| run.is_met(&condition))? {
-                        return Err(("liveness", format!("timed out waiting for: {condition}")));
+                        let what = format!("timed out waiting for: {condition}. {}", self.workloads.describe());
+                        return Err(("liveness", what));
                     }
                 }
                 Statement::Show(topic, _) => {
@@ -244,7 +245,7 @@ impl Run {
     }
 
     fn set_up(&mut self, script: &Script) -> Result<(), Finding> {
-        self.fleet.serves_kafka = script.workloads.contains(&Workload::Kafka);
+        self.fleet.serves_kafka = script.workloads.iter().any(|workload| workload.uses_kafka());
         for number in 1..=script.nodes + script.second_nodes {
             self.fleet.start(number);
             // The first node of each cluster founds it, and the others join through that node.

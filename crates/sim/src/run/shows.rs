@@ -35,6 +35,7 @@ impl Run {
                 self.serving() == Some(if *is_second { self.second_founder() } else { None }.unwrap_or(FIRST))
             }
             Condition::Workloads(count) => self.workloads.have_completed(*count),
+            Condition::Steps => self.workloads.have_completed_steps(),
             Condition::Following => self.follows(),
             Condition::Acknowledged(count) => self.shared.history.lock().acknowledged >= *count,
         }

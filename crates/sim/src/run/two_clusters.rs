@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::wire::ReopenRequest;
+use client::wire::ConfirmedReopenRequest;
 use machine::{Catalog, Cluster, Migration, Serving, Stage, Subject};
 
 use super::Run;
@@ -88,8 +88,9 @@ impl Run {
     pub(super) fn reopen(&self) -> Option<()> {
         let operator = self.operator.clone();
         self.operate(async move {
-            let request = ReopenRequest { force: false };
-            Ok(operator.admin().here().reopen(&request).await.map(drop)?)
+            let admin = operator.admin().here();
+            let request = ConfirmedReopenRequest::destroyed(admin.lineage().await?.awaited);
+            Ok(admin.reopen_confirmed(&request).await.map(drop)?)
         })
     }
 

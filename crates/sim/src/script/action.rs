@@ -3,6 +3,7 @@ use std::fmt;
 use super::Event;
 use super::write::Seconds;
 use crate::fleet::Number;
+use crate::workloads::MigrationStep;
 use crate::world::{FileKind, Nanos};
 
 /// A selector for one node. It is resolved when the action runs.
@@ -172,6 +173,8 @@ pub enum Action {
     /// Starts a takeover by the cluster that is not serving. The serving cluster delays requests for at most this many
     /// milliseconds.
     Switch(u64),
+    /// Queues a step for the operator of the migration workload.
+    Step(MigrationStep),
     /// Makes the first cluster serve again because the second cluster is lost.
     Reopen,
     /// Sets a cluster setting.
@@ -339,6 +342,7 @@ impl Action {
             Action::PartitionClusters => out.write_str("part"),
             Action::Migrate => out.write_str("migrate"),
             Action::Switch(ms) => write!(out, "switch {ms}"),
+            Action::Step(step) => write!(out, "step {}", step.name()),
             Action::Reopen => out.write_str("reopen"),
             Action::Set(name, value) => write!(out, "set {name} {value}"),
             Action::Recover(who) => write!(out, "recover {who}"),

@@ -100,6 +100,8 @@ pub enum Condition {
     Acknowledged(u64),
     /// Every workload has completed this many operations since the run began.
     Workloads(u64),
+    /// The migration workload has performed and verified every queued step.
+    Steps,
 }
 
 /// A report that a `show` statement prints.

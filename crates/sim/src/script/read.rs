@@ -3,7 +3,7 @@ use std::str::FromStr;
 use client::wire::Stage;
 
 use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, Statement, Topic};
-use crate::workloads::Workload;
+use crate::workloads::{MigrationStep, Workload};
 use crate::world::{FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
@@ -98,7 +98,17 @@ impl Script {
 
 fn workload(word: &str) -> ParseResult<Workload> {
     let found = Workload::ALL.into_iter().find(|workload| workload.name() == word);
-    found.ok_or_else(|| format!("unknown workload {word:?}: use kafka, tokens, documents, timers, indexes or expiry"))
+    found.ok_or_else(|| {
+        format!(
+            "unknown workload {word:?}: use {}",
+            Workload::ALL.map(Workload::name).join(", ")
+        )
+    })
+}
+
+fn step(word: &str) -> ParseResult<MigrationStep> {
+    let found = MigrationStep::ALL.into_iter().find(|step| step.name() == word);
+    found.ok_or_else(|| format!("{word:?} is not a step of a migration"))
 }
 
 fn event(word: &str) -> ParseResult<Event> {
@@ -245,6 +255,7 @@ fn operator_action(words: &[&str]) -> ParseResult<Action> {
         ["put-back", node, "if-detectable"] => Action::RestoreCopyIfDetectable(node_selector(node)?),
         ["migrate"] => Action::Migrate,
         ["switch", ms] => Action::Switch(number(ms)?),
+        ["step", name] => Action::Step(step(name)?),
         ["reopen"] => Action::Reopen,
         ["set", name, value] => Action::Set(name.to_owned(), number(value)?),
         ["recover", "without", ref nodes @ ..] if !nodes.is_empty() => {
@@ -273,6 +284,7 @@ fn condition(words: &[&str]) -> ParseResult<Condition> {
         ["served", "here"] => Condition::ServedBySecond(false),
         ["served", "beside"] => Condition::ServedBySecond(true),
         ["workloads", count] => Condition::Workloads(number(count)?),
+        ["steps"] => Condition::Steps,
         ["following"] => Condition::Following,
         ["acknowledged", count] => Condition::Acknowledged(number(count)?),
         [..] => return Err("unknown condition".to_owned()),

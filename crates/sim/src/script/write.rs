@@ -26,6 +26,7 @@ impl fmt::Display for Condition {
             Condition::ServedBySecond(false) => out.write_str("served here"),
             Condition::ServedBySecond(true) => out.write_str("served beside"),
             Condition::Workloads(count) => write!(out, "workloads {count}"),
+            Condition::Steps => out.write_str("steps"),
             Condition::Following => out.write_str("following"),
             Condition::Acknowledged(count) => write!(out, "acknowledged {count}"),
         }

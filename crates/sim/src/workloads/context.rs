@@ -1,5 +1,6 @@
 //! Shared services for workloads: the cluster's addresses, randomness, retries and progress reporting.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use machine::Feature;
 use parking_lot::Mutex;
 use serde_json::Value;
 
+use super::MigrationStep;
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -41,6 +43,8 @@ pub(super) struct Status {
     pub stop_at: Option<u64>,
     /// Set when the workload's task ends.
     pub result: Option<Result<(), Finding>>,
+    /// The steps that the migration workload has yet to complete, starting with the current one.
+    pub steps: VecDeque<MigrationStep>,
     last_error: String,
 }
 
@@ -49,6 +53,9 @@ impl fmt::Display for Status {
         write!(out, "completed {} operations", self.completed)?;
         if let Some(stop_at) = self.stop_at {
             write!(out, " of {stop_at}")?;
+        }
+        if let Some(step) = self.steps.front() {
+            write!(out, ", at step {}", step.name())?;
         }
         write!(out, ", last error: {}", self.last_error)
     }
@@ -101,6 +108,14 @@ impl Context {
     /// Counts one operation as progress.
     pub fn complete(&self) {
         self.status.lock().completed += 1;
+    }
+
+    pub fn current_step(&self) -> Option<MigrationStep> {
+        self.status.lock().steps.front().copied()
+    }
+
+    pub fn complete_step(&self) {
+        self.status.lock().steps.pop_front();
     }
 
     pub fn should_stop(&self) -> bool {

@@ -8,6 +8,7 @@ mod documents;
 mod expiry;
 mod indexes;
 mod kafka;
+mod migration;
 mod timers;
 mod tokens;
 
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 
 pub use self::context::Target;
 use self::context::{Context, Status};
+pub use self::migration::Step as MigrationStep;
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -42,25 +44,34 @@ pub enum Workload {
     Indexes,
     /// Backlogs of timers and row expiries.
     Expiry,
+    /// Every kind of state, compared with a model after each step of a migration.
+    Migration,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 6] = [
+    pub const ALL: [Workload; 7] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
         Workload::Timers,
         Workload::Indexes,
         Workload::Expiry,
+        Workload::Migration,
     ];
 
-    /// Returns whether the workload can continue on the other cluster after a takeover. Plain topics and Kafka clients
-    /// do not move to another cluster, and changes of a collection's rules are not migrated. The expiry workload
-    /// assumes a single log time.
+    /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
+    /// copy topics, and a switch is rejected while a collection's rules change. The expiry workload assumes a single log
+    /// time.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
         !matches!(self, Workload::Kafka | Workload::Indexes | Workload::Expiry)
+    }
+
+    /// Returns whether the nodes must open their Kafka ports.
+    #[must_use]
+    pub fn uses_kafka(self) -> bool {
+        matches!(self, Workload::Kafka | Workload::Migration)
     }
 
     /// Returns the keyword used in scripts.
@@ -73,6 +84,7 @@ impl Workload {
             Workload::Timers => "timers",
             Workload::Indexes => "indexes",
             Workload::Expiry => "expiry",
+            Workload::Migration => "migration",
         }
     }
 
@@ -85,6 +97,7 @@ impl Workload {
             Workload::Documents | Workload::Indexes => Feature::Config,
             Workload::Timers => Feature::Timers,
             Workload::Expiry => Feature::HiddenExpiredRows,
+            Workload::Migration => Feature::VerifiedMigrations,
         }
     }
 
@@ -97,6 +110,7 @@ impl Workload {
             Workload::Timers => timers::run(context).await,
             Workload::Indexes => indexes::run(context).await,
             Workload::Expiry => expiry::run(context).await,
+            Workload::Migration => migration::run(context).await,
         }
     }
 }
@@ -111,15 +125,18 @@ impl fmt::Display for Workload {
 #[must_use]
 pub fn native_applications() -> Vec<NativeApplication> {
     let [alarms, reminders] = timers::applications();
-    vec![NativeApplication::poison(), alarms, expiry::application(), reminders]
+    let mut all = vec![NativeApplication::poison(), alarms, expiry::application(), reminders];
+    all.extend(migration::versions());
+    all
 }
 
-/// Selects the workloads of a seed.
+/// Selects the workloads of a seed. They exclude the migration workload, which has its own plans.
 #[must_use]
 pub fn draw(seed: u64, has_two_clusters: bool) -> Vec<Workload> {
     let mut rng = Rng::new(seed, "workloads");
     let drawn = Workload::ALL.into_iter().filter(|_| rng.per_mille(ENABLED_PER_MILLE));
-    drawn.filter(|it| !has_two_clusters || it.supports_takeover()).collect()
+    let fits = |it: &Workload| *it != Workload::Migration && (!has_two_clusters || it.supports_takeover());
+    drawn.filter(fits).collect()
 }
 
 /// The workloads of one run.
@@ -166,6 +183,20 @@ impl Workloads {
     #[must_use]
     pub fn have_completed(&self, count: u64) -> bool {
         self.checked().all(|(_, status)| status.lock().completed >= count)
+    }
+
+    /// Queues a step for the migration workload. Returns `None` if that workload is not running.
+    #[must_use]
+    pub fn queue(&self, step: MigrationStep) -> Option<()> {
+        let (_, status) = self.running.iter().find(|(it, _)| *it == Workload::Migration)?;
+        status.lock().steps.push_back(step);
+        Some(())
+    }
+
+    /// Returns whether every queued step has been performed and verified.
+    #[must_use]
+    pub fn have_completed_steps(&self) -> bool {
+        self.checked().all(|(_, status)| status.lock().steps.is_empty())
     }
 
     /// Returns the features that the workloads need.
@@ -216,7 +247,8 @@ mod tests {
         assert!(subsets.iter().any(Vec::is_empty));
         assert!(subsets.iter().any(|subset| subset.len() > 1));
         for workload in Workload::ALL {
-            assert!(subsets.iter().any(|subset| subset.contains(&workload)), "{workload}");
+            let is_drawn = subsets.iter().any(|subset| subset.contains(&workload));
+            assert_eq!(is_drawn, workload != Workload::Migration, "{workload}");
         }
         assert!((1..200).all(|seed| !draw(seed, true).contains(&Workload::Kafka)));
     }

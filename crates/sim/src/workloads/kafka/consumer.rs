@@ -178,6 +178,8 @@ impl<'w> Consumer<'w> {
     async fn fetch(&mut self, positions: &Positions) -> Result<Fetched, Failure> {
         let mut broker = match self.broker.take() {
             Some(broker) => broker,
+            // A cluster that has handed over serves no fetch, and names its successor's leader instead.
+            None if self.context.successor.is_some() => Connection::to_leader(self.context).await?,
             None => Connection::to_any(self.context).await?,
         };
         let partitions = positions.iter().map(|(&partition, &offset)| FetchPartition {

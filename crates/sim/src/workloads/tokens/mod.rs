@@ -37,6 +37,11 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     try_join(tokens, duplicates::run(&administrator)).await.map(drop)
 }
 
+/// Creates the first administrator, and returns its token.
+pub(super) async fn bootstrap(context: &Context) -> Result<String, Finding> {
+    Ok(Administrator::bootstrap(context).await?.secret)
+}
+
 async fn exercise_until_stopped(administrator: &Administrator<'_>) -> Result<(), Finding> {
     let context = administrator.context;
     // Tokens that no longer change. Probing them later covers restarts, snapshots and takeovers.
@@ -271,7 +276,7 @@ async fn as_owner(context: &Context, request: &HttpRequest) -> Result<HttpRespon
     context.send_to(&address, &request).await
 }
 
-fn with_token(request: &HttpRequest, secret: &str) -> HttpRequest {
+pub(super) fn with_token(request: &HttpRequest, secret: &str) -> HttpRequest {
     request.clone().header("authorization", format!("Bearer {secret}"))
 }
 

@@ -1,0 +1,190 @@
+//! The property test of cluster migrations. Clients write every kind of replicated state, and keep a model of the
+//! acknowledged writes. Meanwhile, an operator performs the script's steps. After each step, and at the end of the run,
+//! the public API must show the same state as the models.
+
+mod administration;
+mod application;
+mod clusters;
+mod collections;
+mod records;
+mod registers;
+mod steps;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt, try_join, try_join_all};
+use machine::migration::registry::StateKind;
+use parking_lot::Mutex;
+
+use self::administration::Administration;
+pub(super) use self::application::versions;
+use self::clusters::Clusters;
+use self::collections::Collections;
+use self::records::Records;
+use self::steps::Operator;
+pub use self::steps::Step;
+use super::context::Context;
+use super::{documents, kafka};
+use crate::oracles::watch::Finding;
+
+/// A lifetime or a delay that exceeds the length of any run.
+const HOUR_MS: u64 = 3_600_000;
+
+/// A part of the workload that writes and checks some kinds of state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Records,
+    Collections,
+    Administration,
+    /// The Kafka workload, which checks its invariants at every response.
+    Kafka,
+}
+
+/// Returns the parts that cover a kind of state. The match has no wildcard, so that a new kind needs a decision here.
+fn parts_of(kind: StateKind) -> &'static [Part] {
+    match kind {
+        StateKind::Rows | StateKind::ExpiryTimes | StateKind::Blobs | StateKind::Indexes | StateKind::Sessions => {
+            &[Part::Records, Part::Collections]
+        }
+        StateKind::Shapes
+        | StateKind::Applications
+        | StateKind::Streams
+        | StateKind::PendingTimers
+        | StateKind::FailedTimers => &[Part::Records],
+        StateKind::Collections => &[Part::Collections],
+        StateKind::Consumers | StateKind::Roles | StateKind::Tokens | StateKind::Settings => &[Part::Administration],
+        StateKind::Topics => &[Part::Kafka, Part::Administration],
+        StateKind::Producers | StateKind::Groups => &[Part::Kafka],
+        // The operator's steps create and check this state.
+        StateKind::Migrations | StateKind::Changes => &[],
+        // The action `watch` checks that a client of a feed recovers from a switch.
+        StateKind::Feeds => &[],
+        // This state describes one cluster, so clients expect nothing of it after a switch.
+        StateKind::RetainedTables
+        | StateKind::Members
+        | StateKind::Tls
+        | StateKind::AuditLog
+        | StateKind::Statistics => &[],
+    }
+}
+
+/// The only writer of some state, with its model of that state.
+trait Client: Send {
+    /// The longest pause between two writes.
+    const PAUSE_MS_MAX: u64;
+
+    /// Makes a random write.
+    fn write(&mut self) -> impl Future<Output = Result<(), Finding>> + Send;
+
+    /// Compares the state with the model.
+    fn verify(&mut self) -> impl Future<Output = Result<(), Finding>> + Send;
+
+    /// Makes the writes that must not overlap a step.
+    fn reconfigure(&mut self) -> impl Future<Output = Result<(), Finding>> + Send {
+        std::future::ready(Ok(()))
+    }
+}
+
+/// The operator's requests to the clients.
+#[derive(Default)]
+struct Rounds {
+    /// The clients that have yet to verify their state in the current round.
+    pending: BTreeSet<Part>,
+    /// Whether the current round is the last.
+    is_last: bool,
+}
+
+pub(super) async fn run(context: &Context) -> Result<(), Finding> {
+    documents::keep_module_compiled().map_err(|error| ("set-up", format!("{error:#}")))?;
+    let clusters = &Clusters::new(context)?;
+    context.retry(|| steps::install(&clusters.sides[0], 1)).await;
+    let parts: BTreeSet<Part> = StateKind::ALL
+        .iter()
+        .flat_map(|kind| parts_of(*kind))
+        .copied()
+        .collect();
+    let rounds = &Mutex::new(Rounds::default());
+    let mut tasks: Vec<BoxFuture<'_, Result<(), Finding>>> = Vec::new();
+    // `Records` comes first, because its events must exist before a consumer can commit an offset.
+    for &part in &parts {
+        tasks.push(match part {
+            Part::Records => exercise(context, rounds, part, Records::new(clusters).await?).boxed(),
+            Part::Collections => exercise(context, rounds, part, Collections::new(clusters).await?).boxed(),
+            Part::Administration => exercise(context, rounds, part, Administration::new(clusters).await?).boxed(),
+            Part::Kafka => kafka::run(context).boxed(),
+        });
+    }
+    let verifiers = parts.into_iter().filter(|part| *part != Part::Kafka).collect();
+    try_join(try_join_all(tasks), operate(clusters, rounds, verifiers))
+        .await
+        .map(drop)
+}
+
+async fn exercise<C: Client>(
+    context: &Context,
+    rounds: &Mutex<Rounds>,
+    part: Part,
+    mut client: C,
+) -> Result<(), Finding> {
+    loop {
+        let pause = Duration::from_millis(1 + context.below(C::PAUSE_MS_MAX));
+        context.environment.sleep(pause).await;
+        if rounds.lock().pending.contains(&part) {
+            client.verify().await?;
+            if rounds.lock().is_last {
+                return Ok(());
+            }
+            client.reconfigure().await?;
+            rounds.lock().pending.remove(&part);
+        }
+        client.write().await?;
+        context.complete();
+    }
+}
+
+async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, verifiers: BTreeSet<Part>) -> Result<(), Finding> {
+    let (context, mut operator) = (clusters.context, Operator::new(clusters));
+    loop {
+        match context.current_step() {
+            Some(step) => operator.perform(step).await?,
+            None if context.should_stop() => break,
+            None => {
+                clusters.back_off().await;
+                continue;
+            }
+        }
+        rounds.lock().pending.clone_from(&verifiers);
+        while !rounds.lock().pending.is_empty() {
+            clusters.back_off().await;
+        }
+        context.complete_step();
+    }
+    *rounds.lock() = Rounds {
+        pending: verifiers,
+        is_last: true,
+    };
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::migration::registry::Treatment;
+
+    use super::*;
+
+    #[test]
+    fn every_moved_kind_has_a_client() {
+        for &kind in StateKind::ALL {
+            let is_local = matches!(kind.treatment(), Treatment::Local(_));
+            assert!(is_local || !parts_of(kind).is_empty(), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn manifests_are_valid() {
+        for version in [1, 2] {
+            assert_eq!(application::package(version).unwrap().manifest.version, version);
+        }
+    }
+}
