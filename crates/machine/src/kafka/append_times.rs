@@ -5,12 +5,13 @@
 //! offsets, and merges ranges as they age. A partition therefore has a few hundred ranges at most, whatever its age and
 //! traffic.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::model::state::PRECISION;
 use super::rows::Kind;
-use super::{ApplyContext, Config, Topic};
-use crate::{Feature, Offset, StateError};
+use super::{AppendTimes, ApplyContext, Config, Topic};
+use crate::{Feature, Offset, StateError, TimeMs};
 
 /// The minimum length of a new window, in milliseconds. Each new window requires a write of the partition's row.
 const WINDOW_MS_MIN: u64 = 1000;
@@ -29,7 +30,32 @@ impl ApplyContext<'_, '_> {
         let length_ms = (retention_ms / PRECISION).clamp(WINDOW_MS_MIN, WINDOW_MS_MAX);
         let start = self.machine.stream_starts().get(stream).copied().unwrap_or_default();
         let times = known.cloned().unwrap_or_default();
-        let times = times.with_window(base, now, length_ms, start);
+        self.save_append_times(stream, times.with_window(base, now, length_ms, start))
+    }
+
+    /// Records the source's bounds for the copied records at `offsets`.
+    pub(super) fn copy_append_times(
+        &mut self,
+        stream: &str,
+        offsets: Range<Offset>,
+        bounds: &[(Offset, TimeMs)],
+    ) -> Result<(), StateError> {
+        let known = self.machine.kafka.append_times.get(stream).cloned().unwrap_or_default();
+        let start = self.machine.stream_starts().get(stream).copied().unwrap_or_default();
+        let mut times = AppendTimes::clone(&known);
+        for (base, until) in bounds {
+            let base = offsets.start.max(*base);
+            if base < offsets.end && times.windows.last().is_none_or(|last| last.until < *until) {
+                times = times.with_window(base, *until, 0, start);
+            }
+        }
+        if times == *known {
+            return Ok(());
+        }
+        self.save_append_times(stream, times)
+    }
+
+    fn save_append_times(&mut self, stream: &str, times: AppendTimes) -> Result<(), StateError> {
         self.put(&Kind::AppendTimes.key(&[stream.as_bytes()]), &times)?;
         Arc::make_mut(&mut self.machine.kafka.append_times).insert(stream.to_owned(), Arc::new(times));
         Ok(())
@@ -47,8 +73,6 @@ impl ApplyContext<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::TimeMs;
-    use crate::kafka::model::state::AppendTimes;
 
     #[test]
     fn bounds_are_safe_close_and_few() {

@@ -51,8 +51,11 @@ impl State {
         }
         let turns = [(Excluded(last), Unbounded), (Unbounded, Included(last))];
         let mut extents = turns.into_iter().flat_map(|range| self.extents.range::<str, _>(range));
-        let (stream, extent) =
-            extents.find(|(_, extent)| extent.needs_compaction(catalog, now) || extent.needs_trim(catalog, now))?;
+        let (stream, extent) = extents.find(|(stream, extent)| {
+            extent.needs_compaction(catalog, now)
+                || extent.needs_trim(catalog, now)
+                || self.needs_backfill(catalog, stream)
+        })?;
         Some(Cleaning::Compact {
             stream: stream.clone(),
             before: extent.end,
@@ -76,7 +79,8 @@ impl Machine {
         match step {
             Cleaning::Compact { stream, before } => {
                 entry.compact(stream, *before)?;
-                entry.trim(stream)?;
+                entry.trim(stream, Page::STEP)?;
+                entry.backfill_digest(stream)?;
             }
             Cleaning::Expire => entry.expire()?,
         }

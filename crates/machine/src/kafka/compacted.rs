@@ -7,7 +7,10 @@ use super::cleaning::Expiry;
 use super::model::state::Extent;
 use super::rows::{Kind, Page, number_in, scan};
 use super::{ApplyContext, Code, Config, OperationError, Record, Topic};
-use crate::{Catalog, Digest, Feature, Offset, StateError, StateRead, TimeMs, variants};
+use crate::log::codec::Codec;
+use crate::migration::model::topics::CopiedRecord;
+use crate::state::system::{KAFKA_TABLE, decode};
+use crate::{Catalog, Digest, Feature, Offset, Row, StateError, StateRead, TimeMs, variants};
 
 /// The stored form of a record. The variant number is the format version.
 enum Stored {
@@ -29,6 +32,9 @@ impl Extent {
         let Some(topic) = self.topic(catalog) else {
             return true;
         };
+        if catalog.is_topic_frozen(&topic.name) {
+            return self.oldest.is_some_and(|(offset, _)| offset < self.start);
+        }
         self.oldest.is_some_and(|(offset, since)| {
             offset < self.start
                 || topic
@@ -44,6 +50,7 @@ impl Extent {
     pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs) -> bool {
         let lag = self
             .topic(catalog)
+            .filter(|topic| !catalog.is_topic_frozen(&topic.name))
             .and_then(|topic| topic.number(Config::COMPACTION_LAG_MS));
         self.dirty
             .zip(lag)
@@ -70,7 +77,8 @@ pub fn records(
     Ok(records.map(|((offset, _), record)| (offset, record)).collect())
 }
 
-fn stored(
+/// Returns the records from `from` on, each with its offset and append time.
+pub(super) fn stored(
     rows: &dyn StateRead,
     stream: &str,
     from: Offset,
@@ -115,37 +123,88 @@ impl ApplyContext<'_, '_> {
                 .with_reason("a record in a compacted topic must have a key")
                 .into());
         }
-        let mut extent = self.extent(stream).unwrap_or_else(|| Extent {
-            topic: (topic.name.clone(), topic.id),
-            ..Extent::default()
-        });
+        let mut extent = self.extent_for_append(topic, stream);
         let (base, appended) = (extent.end, self.machine.time());
         for record in records {
-            extent
-                .oldest
-                .get_or_insert((base, self.retention_start(appended, &record)));
-            extent.dirty.get_or_insert((base, appended));
-            extent.bytes += bytes_of(&record);
-            self.put(&record_key(stream, extent.end), &Stored::First { appended, record })?;
-            extent.end.0 += 1;
+            self.append_record(stream, &mut extent, appended, record)?;
         }
         self.save_extent(stream, extent)?;
         Ok(base)
     }
 
-    /// Compacts one batch of the records before the offset `before`. Each record replaces the older record with the
-    /// same key.
+    /// Appends records of another cluster at their offsets, and advances the partition's end to `end`.
+    pub(super) fn append_copied(
+        &mut self,
+        topic: &Topic,
+        stream: &str,
+        records: Vec<CopiedRecord>,
+        end: Offset,
+    ) -> Result<(), StateError> {
+        let mut extent = self.extent_for_append(topic, stream);
+        for copied in records {
+            if (extent.end..end).contains(&copied.offset) {
+                extent.end = copied.offset;
+                self.append_record(stream, &mut extent, copied.appended, copied.record)?;
+            }
+        }
+        extent.end = extent.end.max(end);
+        self.save_extent(stream, extent)
+    }
+
+    fn extent_for_append(&mut self, topic: &Topic, stream: &str) -> Extent {
+        self.extent(stream).unwrap_or_else(|| {
+            self.begin_digest(stream);
+            Extent {
+                topic: (topic.name.clone(), topic.id),
+                ..Extent::default()
+            }
+        })
+    }
+
+    fn append_record(
+        &mut self,
+        stream: &str,
+        extent: &mut Extent,
+        appended: TimeMs,
+        record: Record,
+    ) -> Result<(), StateError> {
+        let offset = extent.end;
+        let since = self.retention_start(appended, &record);
+        extent.oldest.get_or_insert((offset, since));
+        extent.dirty.get_or_insert((offset, appended));
+        extent.bytes += bytes_of(&record);
+        extent.end.0 += 1;
+        let row = Stored::First { appended, record }.to_bytes();
+        self.toggle_in_digest(stream, offset, &row);
+        self.write(&record_key(stream, offset), Some(Row::system(row)))
+    }
+
+    /// Compacts one batch of the records before the offset `before` that are old enough.
     pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
-        let mut extent = self.extent(stream).unwrap_or_default();
-        let Some((from, _)) = extent.dirty else {
-            return Ok(());
-        };
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
-        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, Page::STEP)? {
+        let is_due = |offset, extent: &Extent| offset < before && extent.needs_compaction(&catalog, now);
+        self.compact_while(stream, Page::STEP, is_due).map(drop)
+    }
+
+    /// Compacts at most one page of records, as long as `is_due` holds. Each record replaces the older record with the
+    /// same key. Returns the number and size of the compacted records.
+    pub(super) fn compact_while(
+        &mut self,
+        stream: &str,
+        page: Page,
+        is_due: impl Fn(Offset, &Extent) -> bool,
+    ) -> Result<Page, StateError> {
+        let (mut extent, mut used) = (self.extent(stream).unwrap_or_default(), Page::EMPTY);
+        let Some((from, _)) = extent.dirty else {
+            return Ok(used);
+        };
+        let catalog = self.machine.catalog.clone();
+        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, page)? {
             extent.dirty = Some((offset, appended));
-            if offset >= before || !extent.needs_compaction(&catalog, now) {
+            if !is_due(offset, &extent) {
                 break;
             }
+            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&record) as usize);
             let key = newest_key(stream, &record);
             if let Some(older) = self.get(&key)? {
                 self.remove(stream, &mut extent, older)?;
@@ -159,33 +218,38 @@ impl ApplyContext<'_, '_> {
             }
             extent.dirty = Some((Offset(offset.0 + 1), appended));
         }
-        self.save_cleaned(stream, extent)
+        self.save_cleaned(stream, extent).and(Ok(used))
     }
 
-    /// Deletes one batch of the oldest records that are due for deletion.
-    pub(super) fn trim(&mut self, stream: &str) -> Result<(), StateError> {
+    /// Deletes at most one page of the oldest records that are due for deletion, and returns their number and size.
+    pub(super) fn trim(&mut self, stream: &str, page: Page) -> Result<Page, StateError> {
+        let mut used = Page::EMPTY;
         let is_due = |extent: &Extent| extent.needs_trim(&self.machine.catalog, self.machine.time());
         let Some(mut extent) = self.extent(stream).filter(is_due) else {
-            return Ok(());
+            return Ok(used);
         };
         let from = extent.oldest.map_or(extent.end, |(offset, _)| offset);
-        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, Page::STEP)? {
+        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, page)? {
             extent.oldest = Some((offset, self.retention_start(appended, &record)));
             if !extent.needs_trim(&self.machine.catalog, self.machine.time()) {
                 break;
             }
             self.remove(stream, &mut extent, offset)?;
             extent.start = extent.start.max(Offset(offset.0 + 1));
+            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&record) as usize);
         }
-        self.save_cleaned(stream, extent)
+        self.save_cleaned(stream, extent).and(Ok(used))
     }
 
     pub(super) fn expire_tombstone(&mut self, stream: String, offset: Offset) -> Result<(), StateError> {
         match self.extent(&stream) {
             // The last record is retained, because a reader needs it to detect the end of the partition.
-            Some(extent) if offset.0 + 1 == extent.end.0 => self
-                .expire_in(Expiry::RECHECK_MS, &Expiry::Tombstone { stream, offset })
-                .map(drop),
+            Some(extent)
+                if offset.0 + 1 == extent.end.0 || self.machine.catalog.retains_tombstones(&extent.topic.0) =>
+            {
+                self.expire_in(Expiry::RECHECK_MS, &Expiry::Tombstone { stream, offset })
+                    .map(drop)
+            }
             Some(mut extent) => {
                 self.remove(&stream, &mut extent, offset)?;
                 self.save_cleaned(&stream, extent)
@@ -196,9 +260,11 @@ impl ApplyContext<'_, '_> {
 
     fn remove(&mut self, stream: &str, extent: &mut Extent, offset: Offset) -> Result<(), StateError> {
         let key = record_key(stream, offset);
-        let Some(Stored::First { record, .. }) = self.get(&key)? else {
+        let Some(row) = self.world.txn.get(KAFKA_TABLE, &key)? else {
             return Ok(());
         };
+        let Stored::First { record, .. } = decode(&key, &row.document)?;
+        self.toggle_in_digest(stream, offset, &row.document);
         extent.bytes = extent.bytes.saturating_sub(bytes_of(&record));
         let newest = newest_key(stream, &record);
         if self.get(&newest)? == Some(offset) {
@@ -233,6 +299,7 @@ impl ApplyContext<'_, '_> {
         }
         if extent.oldest.is_none() && extent.topic(&self.machine.catalog).is_none() {
             Arc::make_mut(&mut self.machine.kafka.extents).remove(stream);
+            self.delete_digest(stream)?;
             return self.delete(&Kind::Extent.key(&[stream.as_bytes()]));
         }
         self.save_extent(stream, extent)
@@ -241,6 +308,6 @@ impl ApplyContext<'_, '_> {
     pub(super) fn save_extent(&mut self, stream: &str, extent: Extent) -> Result<(), StateError> {
         self.put(&Kind::Extent.key(&[stream.as_bytes()]), &extent)?;
         Arc::make_mut(&mut self.machine.kafka.extents).insert(stream.to_owned(), extent);
-        Ok(())
+        self.save_digest(stream)
     }
 }

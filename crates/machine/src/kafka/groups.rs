@@ -176,7 +176,12 @@ impl ApplyContext<'_, '_> {
         }
     }
 
-    fn save_group(&mut self, name: &str, mut group: Group, due_in_ms: Option<u64>) -> Result<(), StateError> {
+    pub(super) fn save_group(
+        &mut self,
+        name: &str,
+        mut group: Group,
+        due_in_ms: Option<u64>,
+    ) -> Result<(), StateError> {
         if let Some(ms) = due_in_ms {
             group.due = self.expire_in(ms, &Expiry::Group { name: name.to_owned() })?;
         }

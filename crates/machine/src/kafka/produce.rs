@@ -30,6 +30,10 @@ impl ApplyContext<'_, '_> {
                     &Action::with(Right::Produce, &topic),
                     Code::TOPIC_AUTHORIZATION_FAILED,
                 )?;
+                if catalog.maintained_copy(&topic).is_some() {
+                    let reason = format!("{topic} is being migrated from another cluster, which still serves it");
+                    return Err(Code::POLICY_VIOLATION.with_reason(reason).into());
+                }
             }
             match (source, load) {
                 (Source::Commands { application }, ProducePayload::Records { records }) => {
@@ -51,10 +55,11 @@ impl ApplyContext<'_, '_> {
             Some(sequenced) => self.append_once(caller, &topic, partition, sequenced, count, append)?,
             None => append(self)?,
         };
+        self.machine.mark_topic_modified(&topic);
         Ok(base.0)
     }
 
-    fn append_batch(&mut self, stream: String, count: u32, batch: Bytes) -> Offset {
+    pub(super) fn append_batch(&mut self, stream: String, count: u32, batch: Bytes) -> Offset {
         // The batch's bytes come from the entry, so nodes only need to compare its destination.
         put_bytes(stream.as_bytes(), &mut self.machine.trail);
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();

@@ -3,7 +3,8 @@
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
-use super::{ApplyContext, Code, OperationError, Sequenced, name_of};
+use super::{ApplyContext, Code, OperationError, Sequenced, Topic, name_of};
+use crate::log::codec::Codec;
 use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
@@ -138,6 +139,46 @@ impl ApplyContext<'_, '_> {
         }
         self.record_use(id, caller, is_whole)?;
         Ok(base)
+    }
+
+    /// Stores a producer of the cluster that hands over.
+    pub(super) fn adopt_producer(&mut self, id: &[u8], value: &[u8]) -> Result<(), StateError> {
+        let (Ok(id), Ok(producer)) = (id.try_into().map(u64::from_be_bytes), Producer::from_bytes(value)) else {
+            return Ok(());
+        };
+        let key = Kind::Producer.key(&[&id.to_be_bytes()]);
+        if self.get::<Producer>(&key)?.is_none() {
+            let left = self.left_ms(producer.used, limits::PRODUCER_IDLE_MS_MAX);
+            self.expire_in(left, &Expiry::Producer { id })?;
+        }
+        self.put(&key, &producer)
+    }
+
+    /// Stores the latest batches of such a producer. `copy_of` returns a topic's local copy, and its id in the source.
+    pub(super) fn adopt_batches<'t>(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        copy_of: impl Fn(&str) -> Option<(&'t Topic, Index)>,
+    ) -> Result<(), StateError> {
+        /// The position of the topic's name, after the kind, the producer's id and the partition.
+        const NAME_AT: usize = 1 + size_of::<u64>() + size_of::<u32>();
+        let name = key.get(NAME_AT..).and_then(|name| std::str::from_utf8(name).ok());
+        let (Some(name), Ok(mut batches)) = (name, Vec::<Appended>::from_bytes(value)) else {
+            return Ok(());
+        };
+        let copy = copy_of(name);
+        let is_plain = |batch: &Appended| batch.topic != Index(0);
+        // This cluster's topic of that name is unrelated to the source's, and has its own sequence.
+        if copy.is_none() && batches.iter().any(is_plain) && self.get::<Vec<Appended>>(key)?.is_some() {
+            return Ok(());
+        }
+        for batch in batches.iter_mut().filter(|batch| is_plain(batch)) {
+            // A batch of any other topic is treated like one of a deleted topic.
+            let copy = copy.filter(|(_, source_id)| *source_id == batch.topic);
+            batch.topic = copy.map_or(Index(u64::MAX), |(topic, _)| topic.id);
+        }
+        self.put(key, &batches)
     }
 
     pub(super) fn expire_producer(&mut self, id: u64) -> Result<(), StateError> {

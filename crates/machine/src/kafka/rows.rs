@@ -31,6 +31,8 @@ pub(super) enum Kind {
     Expiry = 7,
     /// The stream of a plain partition that is not compacted.
     AppendTimes = 8,
+    /// The stream of a compacted partition.
+    Digest = 9,
 }
 
 impl Kind {
@@ -47,6 +49,7 @@ impl State {
             groups: Arc::new(shared(by_name(rows, Kind::Group)?)),
             append_times: Arc::new(shared(by_name(rows, Kind::AppendTimes)?)),
             extents: Arc::new(by_name(rows, Kind::Extent)?),
+            digests: Arc::new(by_name(rows, Kind::Digest)?),
             expiry_next: super::cleaning::expiry_next(rows)?,
         })
     }
@@ -74,6 +77,7 @@ pub(super) struct Page {
 }
 
 impl Page {
+    pub const EMPTY: Page = Page { rows: 0, bytes: 0 };
     pub const ONE: Page = Page { rows: 1, bytes: 0 };
     pub const ALL: Page = Page {
         rows: usize::MAX,
@@ -124,7 +128,7 @@ impl ApplyContext<'_, '_> {
         self.write(key, None)
     }
 
-    fn write(&mut self, key: &[u8], row: Option<Row>) -> Result<(), StateError> {
+    pub(super) fn write(&mut self, key: &[u8], row: Option<Row>) -> Result<(), StateError> {
         replace_row(&mut self.machine.position.digest, self.world.txn, KAFKA_TABLE, key, row)
     }
 }

@@ -119,7 +119,8 @@ impl Catalog {
     pub fn partition_of(&self, stream: &str) -> Option<(&Topic, u32)> {
         let id: u64 = stream.split_once('-')?.0.parse().ok()?;
         let partition = stream.rsplit_once('.')?.1.parse().ok()?;
-        let topic = self.topics.values().find(|topic| topic.id.0 == id)?;
-        (partition < topic.partitions && topic.stream(partition) == stream).then_some((topic, partition))
+        let mut topics = self.topics.values().filter(|topic| topic.id.0 == id);
+        let topic = topics.find(|topic| partition < topic.partitions && topic.stream(partition) == stream)?;
+        Some((topic, partition))
     }
 }

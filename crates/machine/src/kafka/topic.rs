@@ -16,6 +16,7 @@ impl ChangeTopic {
     /// Returns the refusal that the entry would receive.
     pub fn outcome(&self, catalog: &Catalog, index: Index) -> Result<Topic, Decision> {
         let name = &self.topic;
+        self.check_migration(catalog)?;
         match (&self.step, catalog.topics.get(name)) {
             (TopicStep::Create { partitions, configs }, _) => {
                 check_new(catalog, name)?;
@@ -46,12 +47,37 @@ impl ChangeTopic {
             (TopicStep::Trim { .. } | TopicStep::Delete, Some(topic)) => Ok(topic.clone()),
         }
     }
+
+    /// Refuses a change that would make a topic differ from that of another cluster. A copy may be deleted, because the
+    /// migration then copies the topic again.
+    fn check_migration(&self, catalog: &Catalog) -> Result<(), Decision> {
+        let (name, service) = (&self.topic, &catalog.cluster.service);
+        if !catalog.is_topic_frozen(name) || (self.step == TopicStep::Delete && !service.is_undecided()) {
+            return Ok(());
+        }
+        match catalog.topic_migration().filter(|_| catalog.serves()) {
+            Some(_) if matches!(self.step, TopicStep::Create { .. }) => Ok(()),
+            Some((_, state)) => {
+                let id = state.change;
+                let reason = format!("migration {id} is copying topic {name}: change the topic in the source cluster");
+                Err(refused("change_running", reason))
+            }
+            None => {
+                let reason = "this cluster is not serving clients, so the request had no effect";
+                Err(refused("not_serving", reason))
+            }
+        }
+    }
 }
 
 fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
     if catalog.source(name).is_some() {
         return Err(refused("topic_exists", format!("topic {name} already exists")));
     }
+    check_name(name)
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), Decision> {
     if !Topic::is_name(name) || name.ends_with(COMMANDS) || name.ends_with(REPLIES) {
         let max = limits::TOPIC_NAME_BYTES_MAX;
         let reason = format!(
@@ -63,7 +89,7 @@ fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
     Ok(())
 }
 
-fn altered(
+pub(super) fn altered(
     catalog: &Catalog,
     mut topic: Topic,
     partitions: Option<u32>,
@@ -108,28 +134,54 @@ impl Machine {
         };
         match request.step {
             TopicStep::Create { .. } | TopicStep::Alter { .. } => {
-                drop(self.catalog_mut().topics.insert(topic.name.clone(), topic))
+                self.mark_topic_modified(&topic.name);
+                self.catalog_mut().topics.insert(topic.name.clone(), topic);
             }
             TopicStep::Trim { partition, before } => {
                 let starts = [(topic.stream(partition), before)].into();
                 return self.trim_streams(index, TrimStreams { starts }, world);
             }
             TopicStep::Delete => {
-                // The rows of a compacted topic are deleted incrementally after the topic has been removed.
-                for stream in topic.streams() {
-                    self.consumers.remove_all(&stream);
-                    ApplyContext::new(self, index, world).delete_append_times(&stream)?;
-                    if let Some(end) = self.position.streams.get(&stream).copied() {
-                        // Moving the start to the end deletes the records. The stream itself is removed when it
-                        // expires.
-                        self.stream_starts_mut().insert(stream.clone(), end);
-                        ApplyContext::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
-                    }
+                // The migration's progress no longer describes the copies.
+                if self.catalog.maintained_copy(&topic.name).is_some()
+                    && let Some(progress) = self.catalog_mut().topic_progress_mut()
+                {
+                    progress.reached = None;
                 }
-                self.catalog_mut().topics.remove(&topic.name);
+                self.delete_topic(index, &topic, world)?;
             }
         }
         Ok(Decision::Done { index })
+    }
+
+    pub(super) fn delete_topic(&mut self, index: Index, topic: &Topic, world: &mut World<'_>) -> Result<(), Stop> {
+        // The rows of a compacted topic are deleted incrementally after the topic has been removed.
+        for stream in topic.streams() {
+            self.consumers.remove_all(&stream);
+            ApplyContext::new(self, index, world).delete_append_times(&stream)?;
+            if let Some(end) = self.position.streams.get(&stream).copied() {
+                // Moving the start to the end deletes the records. The stream itself is removed when it expires.
+                self.stream_starts_mut().insert(stream.clone(), end);
+                ApplyContext::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
+            }
+        }
+        let catalog = self.catalog_mut();
+        catalog.topics.remove(&topic.name);
+        catalog.topic_copies.topics.remove(&topic.name);
+        Ok(())
+    }
+
+    /// Returns a refusal if `stream` is a partition that must not be trimmed. See [`Catalog::is_topic_frozen`].
+    pub(crate) fn refuse_frozen_trim(&self, stream: &str) -> Option<Decision> {
+        let (topic, partition) = self.catalog.partition_of(stream)?;
+        let trim = ChangeTopic {
+            topic: topic.name.clone(),
+            step: TopicStep::Trim {
+                partition,
+                before: Offset(0),
+            },
+        };
+        trim.check_migration(&self.catalog).err()
     }
 
     /// Advances the start of a stream, whether its records are stored in segments or as compacted rows.

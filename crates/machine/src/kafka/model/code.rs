@@ -38,6 +38,7 @@ impl Code {
     pub const TOPIC_ALREADY_EXISTS: Code = Code(36);
     pub const INVALID_PARTITIONS: Code = Code(37);
     pub const INVALID_CONFIG: Code = Code(40);
+    pub const NOT_CONTROLLER: Code = Code(41);
     pub const INVALID_REQUEST: Code = Code(42);
     pub const UNSUPPORTED_FOR_MESSAGE_FORMAT: Code = Code(43);
     pub const POLICY_VIOLATION: Code = Code(44);

@@ -35,6 +35,13 @@ impl AppendTimes {
         self.windows.get(older).map(|window| window.start)
     }
 
+    /// Returns the bounds of the records from `offset` on, each with the first offset that it applies to.
+    pub(crate) fn bounds_from(&self, offset: Offset) -> Vec<(Offset, TimeMs)> {
+        let earlier = self.windows.partition_point(|window| window.start <= offset);
+        let windows = self.windows[earlier.saturating_sub(1)..].iter();
+        windows.map(|window| (window.start, window.until)).collect()
+    }
+
     /// Returns the bounds with a new window for the records from `base` on. Windows before `partition_start` are
     /// dropped.
     pub(crate) fn with_window(
@@ -86,6 +93,22 @@ record!(Extent {
     dirty
 });
 
+/// The digest of a compacted partition's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct PartitionDigest {
+    /// The XOR of the records' hashes. Each hash includes the record's offset, so no two of them cancel out.
+    pub(crate) hash: u128,
+    /// The first offset that `hash` does not cover, or `None` if it covers all records.
+    pub(crate) backfill_from: Option<Offset>,
+}
+record!(PartitionDigest { hash, backfill_from });
+
+impl PartitionDigest {
+    pub(crate) fn complete(&self) -> Option<u128> {
+        self.backfill_from.is_none().then_some(self.hash)
+    }
+}
+
 /// The frequently read Kafka state as of one index. Clones share the data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct State {
@@ -95,5 +118,7 @@ pub struct State {
     pub extents: Arc<BTreeMap<String, Extent>>,
     /// The append times of the uncompacted partitions of plain topics, by stream.
     pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
+    /// The digests of the compacted partitions, by stream.
+    pub(crate) digests: Arc<BTreeMap<String, PartitionDigest>>,
     pub(crate) expiry_next: Option<TimeMs>,
 }

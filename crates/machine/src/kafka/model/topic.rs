@@ -16,7 +16,7 @@ pub fn replies_of(application: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topic {
     pub name: String,
-    /// The index of the entry that created the topic.
+    /// The index of the entry that created the topic. A migration can create several topics in one entry.
     pub id: Index,
     /// The number of partitions.
     pub partitions: u32,
@@ -35,8 +35,13 @@ impl Topic {
     /// starts at offset 0.
     #[must_use]
     pub fn stream(&self, partition: u32) -> String {
+        self.stream_with_id(self.id, partition)
+    }
+
+    /// Returns the stream of a partition in a cluster in which this topic has the given id.
+    pub(crate) fn stream_with_id(&self, id: Index, partition: u32) -> String {
         let name = self.name.get(..limits::NAME_BYTES_MAX).unwrap_or(&self.name);
-        format!("{}-{}.{partition}", self.id, name.to_ascii_lowercase())
+        format!("{id}-{}.{partition}", name.to_ascii_lowercase())
     }
 
     /// Returns the streams of all partitions.

@@ -1,0 +1,37 @@
+//! Calls that move plain topics and Kafka clients to another cluster. Release 0.2.0 does not have these routes.
+
+use bytes::Bytes;
+
+use super::Admin;
+use crate::Error;
+use crate::http::{HttpRequest, RetryPolicy};
+use crate::wire::{BrokerList, Planned, TopicMigrationRequest};
+
+impl Admin {
+    /// Plans a migration of the plain topics of another cluster, and returns its id.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn plan_topic_migration(&self, parameters: &TopicMigrationRequest) -> Result<Planned, Error> {
+        self.http.post_json("/v1/topic-migrations", parameters).await
+    }
+
+    /// Reads a page of the plain topics. The request and the response are in the internal binary format that clusters
+    /// use between each other.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn topic_page(&self, request: Bytes) -> Result<Bytes, Error> {
+        let request = HttpRequest::post("/v1/handover/topics", request);
+        let request = request.header("content-type", "application/octet-stream");
+        self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
+    }
+
+    /// Lists the cluster's Kafka brokers and topics.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn brokers(&self) -> Result<BrokerList, Error> {
+        self.http.get_json("/v1/handover/brokers").await
+    }
+}

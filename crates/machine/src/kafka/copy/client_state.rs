@@ -1,0 +1,147 @@
+//! The Kafka part of the client state that a takeover transfers: groups, their offsets in plain topics, and producers.
+//!
+//! The source sends these rows only if the target asks for the keys after [`CLIENT_STATE_PREFIX`], because a target
+//! below level 3 would reject them. The rows refer to topics by the source's ids.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::kafka::cleaning::Expiry;
+use crate::kafka::rows::Kind;
+use crate::kafka::{ApplyContext, Group, Topic, is_partition};
+use crate::log::codec::Codec;
+use crate::state::system::KAFKA_TABLE;
+use crate::{Catalog, ClientStateRow, Consumer, Index, Machine, StateError, StateRead, World, limits};
+
+/// The first byte of the keys of these rows. The rest of a key is one of the kinds below.
+pub const CLIENT_STATE_PREFIX: u8 = 5;
+
+/// The first row, which has no value.
+const BEGIN: u8 = 0;
+/// The group's name follows.
+const GROUP: u8 = 1;
+/// The stream of a partition follows. The value has the offsets of all groups.
+const OFFSETS: u8 = 2;
+/// These rows have the same keys and values as in the state.
+const PRODUCER: u8 = Kind::Producer as u8;
+const BATCHES: u8 = Kind::Batches as u8;
+
+impl Machine {
+    /// Returns a size-limited page of the rows whose keys are after `CLIENT_STATE_PREFIX` and `after`, and whether more
+    /// rows follow.
+    pub(crate) fn export_kafka_state(
+        &self,
+        after: &[u8],
+        state: &dyn StateRead,
+    ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut add = |key: &[u8], value: &dyn Fn() -> Bytes| {
+            let has_capacity = bytes < limits::CLIENT_STATE_PAGE_BYTES;
+            if has_capacity && key > after {
+                let (key, value) = (Bytes::from([&[CLIENT_STATE_PREFIX], key].concat()), value());
+                bytes += key.len() + value.len() + 16;
+                rows.push(ClientStateRow { key, value });
+            }
+            has_capacity
+        };
+        let named = |kind: u8, name: &str| [&[kind], name.as_bytes()].concat();
+        let mut offsets = BTreeMap::<&str, Vec<(String, Consumer)>>::new();
+        if after < [PRODUCER].as_slice() {
+            for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| is_partition(stream)) {
+                offsets.entry(stream).or_default().push((name.to_owned(), consumer));
+            }
+        }
+        let mut is_complete = add(&[BEGIN], &Bytes::new)
+            && (self.kafka.groups.iter()).all(|(name, group)| add(&named(GROUP, name), &|| group.to_bytes().into()))
+            && (offsets.iter()).all(|(stream, all)| add(&named(OFFSETS, stream), &|| all.to_bytes().into()));
+        let from = after.max([PRODUCER].as_slice());
+        if is_complete && from < [BATCHES + 1].as_slice() {
+            state.scan(KAFKA_TABLE, from, Some(&[BATCHES + 1]), false, &mut |key, row| {
+                is_complete = add(key, &|| row.document.clone());
+                is_complete
+            })?;
+        }
+        Ok((rows, !is_complete))
+    }
+
+    /// Activates a row whose key is `CLIENT_STATE_PREFIX` and `key`. A row that cannot be decoded is dropped. If
+    /// `returns` is set, this cluster's own groups are outdated.
+    pub(crate) fn adopt_kafka_state(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        returns: bool,
+        world: &mut World<'_>,
+    ) -> Result<(), StateError> {
+        let catalog = self.catalog.clone();
+        let index = self.applied().next();
+        let mut entry = ApplyContext::new(self, index, world);
+        let text = |bytes| std::str::from_utf8(bytes).ok();
+        match key.split_first() {
+            Some((&BEGIN, _)) if returns => entry.delete_outdated_groups(&catalog),
+            Some((&GROUP, name)) => match text(name).zip(Group::from_bytes(value).ok()) {
+                Some((name, group)) => entry.adopt_group(&catalog, name, group),
+                None => Ok(()),
+            },
+            Some((&OFFSETS, stream)) => {
+                if let Some(stream) = text(stream).and_then(|stream| local_stream(&catalog, stream)) {
+                    for (name, consumer) in Vec::<(String, Consumer)>::from_bytes(value).unwrap_or_default() {
+                        entry.machine.consumers.put(&stream, &name, consumer);
+                    }
+                }
+                Ok(())
+            }
+            Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
+            Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| copy_of(&catalog, name)),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+impl ApplyContext<'_, '_> {
+    /// Deletes the groups and offsets from the period in which this cluster last served. Producers need no deletion,
+    /// because they expire in both clusters alike.
+    fn delete_outdated_groups(&mut self, catalog: &Catalog) -> Result<(), StateError> {
+        for name in std::mem::replace(&mut self.machine.kafka.groups, Arc::default()).keys() {
+            self.delete(&Kind::Group.key(&[name.as_bytes()]))?;
+        }
+        let copies = catalog.topics.keys().filter_map(|name| copy_of(catalog, name));
+        for stream in copies.flat_map(|(topic, _)| topic.streams()) {
+            self.machine.consumers.remove_all(&stream);
+        }
+        Ok(())
+    }
+
+    fn adopt_group(&mut self, catalog: &Catalog, name: &str, mut group: Group) -> Result<(), StateError> {
+        let local = |(stream, metadata): (String, String)| match is_partition(&stream) {
+            true => Some((local_stream(catalog, &stream)?, metadata)),
+            false => Some((stream, metadata)),
+        };
+        group.metadata = group.metadata.into_iter().filter_map(local).collect();
+        self.save_group(name, group, Some(Expiry::RECHECK_MS))
+    }
+}
+
+/// Returns the local copy of a topic of the cluster that hands over, with the topic's id in that cluster.
+fn copy_of<'c>(catalog: &'c Catalog, name: &str) -> Option<(&'c Topic, Index)> {
+    let (copy, (_, takeover)) = (catalog.maintained_copy(name)?, catalog.takeover()?);
+    let topic = catalog.topics.get(name)?;
+    let is_followed = catalog.follows_topic(takeover.plan.cluster, name);
+    is_followed.then_some((topic, copy.source_id))
+}
+
+/// Translates the stream name of one of the source's partitions. Returns `None` if its topic is not copied.
+fn local_stream(catalog: &Catalog, stream: &str) -> Option<String> {
+    let id = Index(stream.split_once('-')?.0.parse().ok()?);
+    let partition = stream.rsplit_once('.')?.1.parse().ok()?;
+    let candidates = catalog
+        .topic_copies
+        .topics
+        .iter()
+        .filter(|(_, copy)| copy.source_id == id);
+    let mut topics = candidates.filter_map(|(name, _)| Some(copy_of(catalog, name)?.0));
+    let topic = topics.find(|topic| partition < topic.partitions && topic.stream_with_id(id, partition) == stream)?;
+    Some(topic.stream(partition))
+}
