@@ -19,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, B
 
 use super::Broker;
 use super::fetch_session::FetchSession;
+use super::redirect::{Eviction, Purpose};
 use crate::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::limits::INPUT_BYTES;
 use crate::server::error::ConnectionError;
@@ -106,6 +107,7 @@ impl Connection {
     ) -> Result<(), ConnectionError> {
         let capacity = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
         let unreadable = |error| ConnectionError::Protocol(format!("cannot parse a request: {error}"));
+        let mut eviction = Eviction::default();
         while !self.is_refused
             && let Some(frame) = self.next_frame(&mut input).await?
         {
@@ -131,8 +133,16 @@ impl Connection {
                 .acquire_many_owned(permits as u32)
                 .await
                 .map_err(std::io::Error::other)?;
+            let purpose = Purpose::of(&request);
             // A send error can be ignored, because this future is not polled again after the writer ends.
             let _ = responses.send((self.admit(header, request, bytes).await?, permit));
+            if eviction.is_due(
+                purpose,
+                self.broker.has_successor(),
+                self.broker.environment.clock.now(),
+            ) {
+                break;
+            }
         }
         Ok(())
     }
@@ -172,10 +182,7 @@ impl Connection {
     /// Authorizes, rate-limits and dispatches a request. A client without the `See` right can only negotiate versions
     /// and authenticate.
     async fn admit(&mut self, header: Header, request: Request, bytes: usize) -> Result<Response, ConnectionError> {
-        if matches!(
-            request,
-            Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_)
-        ) {
+        if Purpose::of(&request) == Purpose::Handshake {
             return Ok(self.dispatch(header, request).await);
         }
         if self.sasl.is_some() {

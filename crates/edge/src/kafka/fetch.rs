@@ -76,6 +76,10 @@ impl Connection {
         let bytes_max = usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX);
         let preferred_replica = self.broker.preferred_replica(&request.rack);
         loop {
+            if self.broker.has_successor() {
+                let moved = Code::NOT_LEADER_OR_FOLLOWER.into();
+                return followed.iter().map(|followed| failed(followed, &moved)).collect();
+            }
             let applied = topics.state().0;
             let round = self.round(followed, bytes_max, preferred_replica).await;
             let now = environment.clock.now();

@@ -17,6 +17,7 @@ mod metadata;
 mod offsets;
 mod positions;
 mod produce;
+pub(crate) mod redirect;
 mod sasl;
 pub(crate) mod topic_routes;
 mod topics;
@@ -32,6 +33,7 @@ use machine::kafka::{Code, KafkaError};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
 use self::coordinator::Coordinator;
+use self::redirect::SuccessorBrokers;
 use crate::authenticator::{Authenticator, TransportInfo};
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::routing::access_cutover;
@@ -59,6 +61,7 @@ pub(crate) struct Broker {
     stopping: Stop,
     batcher: Batcher,
     coordinator: Coordinator,
+    successor: SuccessorBrokers,
     rejection_log: Rarely,
 }
 
@@ -85,6 +88,7 @@ impl Broker {
             stopping: server.stopping.clone(),
             batcher,
             coordinator: Coordinator::default(),
+            successor: SuccessorBrokers::default(),
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });
         environment.spawn("kafka-packer", batcher::run(broker.clone(), waiting));
@@ -99,15 +103,13 @@ impl Broker {
         }
     }
 
-    /// Returns the node that leads all partitions and coordinates all groups. This is the cluster's leader or, if the
-    /// leader has no Kafka port, the first member that has one.
     fn leader(&self) -> Option<NodeId> {
-        let (catalog, leader) = (self.cluster.catalog(), self.cluster.status().leader?);
-        let brokers = || metadata::members(&catalog).map(|(node, _)| node);
-        brokers()
-            .find(|node| *node == leader)
-            .or_else(|| brokers().next())
-            .filter(|_| catalog.serves())
+        metadata::leader_of(&self.cluster.catalog(), self.cluster.status().leader)
+    }
+
+    /// Returns whether another cluster has taken over this cluster's clients.
+    fn has_successor(&self) -> bool {
+        self.cluster.catalog().cluster.service.successor().is_some()
     }
 
     fn is_leader(&self) -> bool {

@@ -26,6 +26,7 @@ pub(super) fn refusal(decision: Decision) -> KafkaError {
         "unknown_topic" | "unknown_stream" => Code::UNKNOWN_TOPIC_OR_PARTITION,
         "offset_past_end" => Code::OFFSET_OUT_OF_RANGE,
         "permission_denied" => Code::CLUSTER_AUTHORIZATION_FAILED,
+        "not_serving" => Code::NOT_CONTROLLER,
         _ => Code::POLICY_VIOLATION,
     };
     code.with_reason(reason)
@@ -53,6 +54,10 @@ impl Connection {
             step,
         };
         self.require(&change.required_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        // An admin client looks for another controller only after this error.
+        if !self.broker.cluster.catalog().serves() {
+            return Err(Code::NOT_CONTROLLER.with_reason("this cluster is not serving clients"));
+        }
         change
             .outcome(&*self.broker.fresh().await?, Index(0))
             .map_err(refusal)?;
@@ -126,8 +131,12 @@ impl Connection {
             -1 => self.broker.topics.extent(&stream).end,
             before => Offset(before.try_into().map_err(|_| Code::OFFSET_OUT_OF_RANGE)?),
         };
-        self.change_topic(topic, TopicStep::Trim { partition, before }, false)
-            .await?;
+        let trimmed = self.change_topic(topic, TopicStep::Trim { partition, before }, false);
+        // This request is sent to the partition's leader, not to the controller.
+        trimmed.await.map_err(|error| match error.code {
+            Code::NOT_CONTROLLER => Code::NOT_LEADER_OR_FOLLOWER.into(),
+            _ => error,
+        })?;
         Ok(self.broker.topics.extent(&stream).start)
     }
 }
