@@ -16,7 +16,7 @@ use machine::migration::model::replication::ReplicationVerdict;
 use machine::{Catalog, ChangeId, ClientStatePage, Index, Takeover, TakeoverStep};
 use tracing::debug;
 
-use super::assessment::{Assessment, Inventory};
+use super::assessment::Assessment;
 use super::streams::{self, StreamEnd};
 use super::{Attempt, StepError, StepOutcome, TakeoverDriver, repair_error, request};
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_PAUSE};
@@ -112,7 +112,7 @@ impl TakeoverDriver {
     ) -> Result<Vec<StreamEnd>, StepError> {
         let (passed, has_passed) = oneshot::channel();
         let check = async move {
-            let inventory = Inventory::at_fence(source, fence).await?;
+            let inventory = assessment.fenced_inventory(source, fence).await?;
             if let Some(reason) = refusal(&assessment.findings(&inventory)) {
                 return Err(StepError::Refused(reason));
             }

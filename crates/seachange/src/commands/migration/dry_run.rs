@@ -29,13 +29,13 @@ pub(super) async fn run(admin: &Admin, request: &TakeoverRequest, cluster: &Clus
             dry_run.findings.iter().map(row),
         ))?;
         output::line(if dry_run.can_revert {
-            "The switch could be reverted."
+            "The takeover could be reverted."
         } else {
-            "The switch could NOT be reverted."
+            "The takeover could NOT be reverted."
         })?;
     }
     if dry_run.ready {
-        output::progress("The switch would be accepted. Nothing was changed.");
+        output::progress("The takeover would be accepted. Nothing was changed.");
         return Ok(());
     }
     let losses = with_status(&dry_run, &[TakeoverFindingStatus::Loss]);
@@ -47,7 +47,7 @@ pub(super) async fn run(admin: &Admin, request: &TakeoverRequest, cluster: &Clus
     } else {
         format!("Resolve the findings, or accept each loss by name: {}", flags.join(" "))
     };
-    let error = CliError::failed("the switch would be refused", remedy);
+    let error = CliError::failed("the takeover would be refused", remedy);
     Err(error.with_code(Code::ChangeRefused.name()).into())
 }
 

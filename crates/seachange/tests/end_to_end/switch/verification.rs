@@ -1,6 +1,7 @@
 //! The dry run of a switch, the acceptance of losses, and `migrate compare`.
 
 use client::wire::{TakeoverDryRun, TakeoverFindingStatus as Status};
+use client::{Admin, Options};
 use serde_json::{Value, json};
 
 use super::collections::clusters;
@@ -124,4 +125,23 @@ async fn other_shape_is_compared_until_finalize() {
     assert_mentions(&here.ok(&compare), &["3 rows"]);
     here.ok(&["migrate", "revert"]);
     there.ok(&["get", "ledger", "accounts", "grace", "--here"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revert_leaves_only_empty_tables_unnamed() {
+    let ((blue, _), (green, environment)) = tokio::join!(cluster(1), cluster(1));
+    let (there, here, from) = (CommandLine::of(&blue), CommandLine::of(&green), &blue.addresses()[0]);
+    there.install("resources-1");
+    here.install("resources-2");
+    here.ok(&["migrate", "start", "--from", from, "--app", "resources", "--follow"]);
+    let switch = ["migrate", "switch", "--from", from];
+    let one_way = ["resources.files", "resources.pieces"].map(|name| ("one_way_table", name, None));
+    assert_eq!(findings(&dry_run(&here, 0, &switch), Status::Warning), one_way);
+    here.ok(&switch);
+
+    let admin = Admin::new(environment, Options::new(green.addresses())).unwrap();
+    admin.store_blob("resources", "image/png", "bytes").await.unwrap();
+    let report = dry_run(&here, 1, &["migrate", "revert"]);
+    assert_eq!(findings(&report, Status::Loss), [("table", "resources.pieces", None)]);
+    here.ok(&["migrate", "revert", "--exclude", "resources.pieces"]);
 }

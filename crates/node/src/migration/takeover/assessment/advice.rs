@@ -38,6 +38,7 @@ pub(super) fn findings(
 ) -> Vec<Finding> {
     let mut findings = unmatched_names(assessment, source, decisive);
     findings.extend(missing_applications(assessment, source));
+    findings.extend(one_way_tables(assessment, source));
     findings.extend(context.consumers.iter().filter_map(|it| consumer(assessment, it)));
     findings.extend(context.settings.iter().filter_map(|it| setting(assessment, it)));
     for (id, migration) in assessment.following() {
@@ -84,6 +85,31 @@ fn missing_applications(assessment: Assessment<'_>, source: &Inventory) -> Vec<F
         Finding::new("missing_application", FindingStatus::Warning, name, message)
     };
     names.map(finding).collect()
+}
+
+/// Reports the tables of this cluster's version that no source table corresponds to.
+fn one_way_tables(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
+    let (catalog, mut findings) = (assessment.catalog, Vec::new());
+    for (application, theirs) in source.active().filter(|(it, _)| it.name != DOCUMENTS) {
+        let name = &application.name;
+        let is_filled = |table: &String| {
+            let mut migrations = assessment.following().filter(|(_, it)| it.plan.application == *name);
+            migrations.any(|(id, migration)| match catalog.replications.get(&id) {
+                Some(replication) => replication.targets.contains_key(table),
+                None => migration.plan.tables.iter().any(|spec| spec.to == *table),
+            })
+        };
+        let own = catalog.active_version(name).into_iter();
+        for table in own.flat_map(|own| &own.manifest.tables).map(|spec| &spec.name) {
+            if !is_filled(table) && theirs.manifest.tables.iter().all(|spec| spec.name != *table) {
+                let name = format!("{name}.{table}");
+                let message =
+                    format!("the source's version has no table {name}, so a revert would leave its rows behind");
+                findings.push(Finding::new("one_way_table", FindingStatus::Warning, name, message));
+            }
+        }
+    }
+    findings
 }
 
 fn consumer(assessment: Assessment<'_>, consumer: &ConsumerRecord) -> Option<Finding> {

@@ -1,17 +1,26 @@
 //! Finds the tables, streams and topics of the source that no migration copies.
 
-use client::wire::StreamRecord;
+use std::collections::BTreeSet;
+
+use client::wire::{RowsParameters, StreamRecord};
+use client::{Admin, Error};
+use futures::{StreamExt, TryStreamExt};
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{AUDIT_STREAM, DOCUMENTS};
 
 use super::{Assessment, Inventory, TOPIC};
+use crate::limits::TAKEOVER_CONCURRENT_READS;
 
 pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (application, active) in source.active() {
-        let tables = active.manifest.tables.iter();
-        findings.extend(tables.filter_map(|spec| table(assessment, &application.name, &spec.name)));
+        for spec in &active.manifest.tables {
+            let is_empty = source
+                .empty_tables
+                .contains(&(application.name.clone(), spec.name.clone()));
+            findings.extend(table(assessment, &application.name, &spec.name).filter(|_| !is_empty));
+        }
     }
     findings.extend(source.streams.iter().filter_map(|record| stream(assessment, record)));
     for name in source.topics.iter().map(|topic| &topic.name) {
@@ -23,6 +32,41 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         }
     }
     findings
+}
+
+/// Returns the tables that a migrated application has only in the source's version, and that are empty there. They have
+/// nothing to lose, and no migration can copy them.
+pub(super) async fn empty_tables(
+    assessment: Assessment<'_>,
+    inventory: &Inventory,
+    source: &Admin,
+) -> Result<BTreeSet<(String, String)>, Error> {
+    let mut reads = Vec::new();
+    for (application, active) in inventory.active() {
+        let name = &application.name;
+        let is_followed = assessment.following().any(|(_, it)| it.plan.application == *name);
+        let own = assessment.catalog.active_version(name);
+        let Some(own) = own.filter(|_| is_followed && name != DOCUMENTS) else {
+            continue;
+        };
+        for spec in &active.manifest.tables {
+            if own.manifest.table(&spec.name).is_none() && table(assessment, name, &spec.name).is_some() {
+                reads.push(if_empty(source, name, &spec.name));
+            }
+        }
+    }
+    let reads = futures::stream::iter(reads).buffered(TAKEOVER_CONCURRENT_READS);
+    let tables: Vec<_> = reads.try_collect().await?;
+    Ok(tables.into_iter().flatten().collect())
+}
+
+async fn if_empty(source: &Admin, application: &str, table: &str) -> Result<Option<(String, String)>, Error> {
+    let first = RowsParameters {
+        limit: Some(1),
+        ..RowsParameters::default()
+    };
+    let page = source.scan_rows(application, table, &first).await?;
+    Ok((page.rows.is_empty() && !page.more).then(|| (application.to_owned(), table.to_owned())))
 }
 
 fn table(assessment: Assessment<'_>, application: &str, table: &str) -> Option<Finding> {
@@ -43,7 +87,11 @@ fn table(assessment: Assessment<'_>, application: &str, table: &str) -> Option<F
         let message = format!("table {name} is new at the source, and the switch copies it first");
         return Some(Finding::new(Finding::NEW_TABLE, FindingStatus::Change, name, message));
     }
-    let message = format!("no migration copies table {name} (seachange migrate start --follow)");
+    let message = if has_target || plans.is_empty() {
+        format!("no migration copies table {name} (seachange migrate start --follow)")
+    } else {
+        format!("table {name} has rows, and the destination's version has no such table")
+    };
     Some(Finding::new("table", FindingStatus::Loss, name, message))
 }
 

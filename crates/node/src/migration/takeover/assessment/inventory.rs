@@ -1,5 +1,7 @@
 //! The lists of a source cluster's data.
 
+use std::collections::BTreeSet;
+
 use client::wire::{ApplicationInfo, JournalRecord, StreamList, StreamRecord, TopicRecord, VersionInfo};
 use client::{Admin, Error};
 use machine::{Index, TRANSFORM};
@@ -13,6 +15,8 @@ pub(in crate::migration::takeover) struct Inventory {
     pub topics: Vec<TopicRecord>,
     /// The journals, if they were requested.
     pub journals: Vec<JournalRecord>,
+    /// The application and name of each table that needs no migration because it is empty.
+    pub empty_tables: BTreeSet<(String, String)>,
 }
 
 impl Inventory {
@@ -34,7 +38,7 @@ impl Inventory {
     }
 
     /// Reads the inventory of a fenced source, with concurrent requests.
-    pub async fn at_fence(source: &Admin, fence: Index) -> Result<Inventory, Error> {
+    pub(super) async fn at_fence(source: &Admin, fence: Index) -> Result<Inventory, Error> {
         Inventory::at_least(source, fence.0, source.streams()).await
     }
 
@@ -52,6 +56,7 @@ impl Inventory {
             streams: streams.streams,
             topics: topics.topics,
             journals: Vec::new(),
+            empty_tables: BTreeSet::new(),
         })
     }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use client::{Admin, Error};
 use environment::Environment;
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{Catalog, Migration, PlanTakeover};
+use machine::{Catalog, Index, Migration, PlanTakeover};
 
 pub(super) use self::inventory::Inventory;
 use crate::migration::remote::observer;
@@ -72,7 +72,19 @@ impl<'a> Assessment<'a> {
     pub async fn inventory(self, source: &Admin) -> Result<Inventory, Error> {
         let mut migrations = self.catalog.migrations_from(self.plan.cluster);
         let is_verified = migrations.any(|(id, ..)| self.catalog.replications.contains_key(&id));
-        Inventory::fetch(source, is_verified).await
+        let inventory = Inventory::fetch(source, is_verified).await?;
+        self.with_empty_tables(inventory, source).await
+    }
+
+    /// Reads the inventory of a source that is fenced at `fence`.
+    pub async fn fenced_inventory(self, source: &Admin, fence: Index) -> Result<Inventory, Error> {
+        let inventory = Inventory::at_fence(source, fence).await?;
+        self.with_empty_tables(inventory, source).await
+    }
+
+    async fn with_empty_tables(self, mut inventory: Inventory, source: &Admin) -> Result<Inventory, Error> {
+        inventory.empty_tables = coverage::empty_tables(self, &inventory, source).await?;
+        Ok(inventory)
     }
 
     /// Returns the findings that decide whether the takeover proceeds.

@@ -130,10 +130,11 @@ impl Comparison<'_> {
             let remedy = format!("Run `seachange migrate resume {id} --resync` on the cluster that receives the rows.");
             return Err(CliError::failed(what, remedy).into());
         }
-        let was_equal = state == MigrationVerdictState::Equal;
+        let has_ended = details.record.stage.is_final();
+        let was_equal = has_ended && state == MigrationVerdictState::Equal;
         if was_equal {
             output::progress(format!(
-                "Migration {id} is not following the source. Its digests last matched at source entry {index}, and later \
+                "Migration {id} has ended. Its digests last matched at source entry {index}, and later \
                  changes to transformed tables are unverified."
             ));
         }
@@ -152,6 +153,10 @@ impl Comparison<'_> {
         }
         if totals.tables == 0 && was_equal {
             return self.print(verdict::describe(&details, index));
+        }
+        if totals.tables == 0 && !has_ended && details.verdict.is_some() {
+            let what = format!("nothing was compared: migration {id} is paused or blocked");
+            return Err(CliError::failed(what, format!("See `seachange migrate show {id}`.")).into());
         }
         if totals.tables == 0 {
             let remedy = "Compare some rows of both clusters manually (`seachange get`). With both clusters at level 3, a \
