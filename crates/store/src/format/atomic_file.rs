@@ -23,7 +23,7 @@ pub fn read<T: Codec>(
         return Ok(None);
     }
     let bytes = disk.read_whole(path, bytes_max).map_err(failed)?;
-    format.check(&bytes, path)?;
+    format.check_header(&bytes, path)?;
     let content = bytes.len().checked_sub(4).map(|at| bytes.split_at(at));
     match content {
         Some((content, checksum)) if crc32c::crc32c(content).to_le_bytes() == *checksum => {

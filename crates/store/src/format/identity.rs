@@ -42,7 +42,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
     let bytes = disk.read_whole(&path, IDENTITY_BYTES_MAX).map_err(failed)?;
     let has_level = !bytes.starts_with(&IDENTITY_1.prefix());
     if has_level {
-        IDENTITY.check(&bytes, &path)?;
+        IDENTITY.check_header(&bytes, &path)?;
     }
     let numbers = if has_level { 4 } else { 3 };
     let wanted = BODY + 8 * numbers + CHECKSUM;
@@ -163,12 +163,17 @@ mod tests {
     }
 
     #[test]
-    fn newer_format_is_reported() {
+    fn newer_format_is_distinguished_from_damage() {
         let directory = tempfile::tempdir().unwrap();
         write(&RealDisk, directory.path(), &IDENTITY_OF_ONE).unwrap();
         let path = directory.path().join(IDENTITY_FILE);
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[8] = 3;
+        std::fs::write(&path, &bytes).unwrap();
+        let error = read(&RealDisk, directory.path()).unwrap_err();
+        assert!(matches!(error, Error::Unreadable { .. }), "{error}");
+        let (content, checksum) = bytes.split_last_chunk_mut().unwrap();
+        *checksum = crc32c::crc32c(content).to_le_bytes();
         std::fs::write(&path, &bytes).unwrap();
         let error = read(&RealDisk, directory.path()).unwrap_err();
         assert!(matches!(error, Error::Newer { found: 3, known: 2, .. }), "{error}");

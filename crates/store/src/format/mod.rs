@@ -95,6 +95,26 @@ impl Format {
         Ok(())
     }
 
+    /// Like [`Format::check`], for a `header` that ends with the CRC-32C of its other bytes in every supported format.
+    ///
+    /// If that checksum matches with a supported format number in place of the stored one, this or an earlier binary
+    /// wrote the header, and the number was damaged later. The test assumes nothing about the layout of newer formats.
+    pub(crate) fn check_header(&self, header: &[u8], file: &Path) -> Result<(), Error> {
+        let was_written_as = |number: u32| {
+            let Some((content, checksum)) = header.get(Self::PREFIX_BYTES..).and_then(<[u8]>::split_last_chunk) else {
+                return false;
+            };
+            let prefix = crc32c::crc32c(&Format { number, ..*self }.prefix());
+            crc32c::crc32c_append(prefix, content) == u32::from_le_bytes(*checksum)
+        };
+        match self.check(header, file) {
+            Err(Error::Newer { .. }) if (1..=self.number).any(was_written_as) => {
+                Err(self.unreadable(file, "its format number is damaged"))
+            }
+            result => result,
+        }
+    }
+
     /// Converts an I/O error on `file`. A directory in place of a file, or the reverse, counts as unreadable data
     /// rather than as a disk failure.
     pub(crate) fn io_error(&self, file: &Path, error: &std::io::Error) -> Error {
@@ -149,6 +169,27 @@ mod tests {
         magics.sort_unstable();
         magics.dedup();
         assert_eq!(magics.len(), ALL.len());
+    }
+
+    #[test]
+    fn damaged_number_is_no_newer_format() {
+        let file = Path::new("some/file");
+        for format in ALL {
+            let header = |number: u32| {
+                let content = [&Format { number, ..format }.prefix()[..], b"fields"].concat();
+                [&content[..], &crc32c::crc32c(&content).to_le_bytes()[..]].concat()
+            };
+            let is_newer = |header: &[u8]| matches!(format.check_header(header, file), Err(Error::Newer { .. }));
+            assert_eq!(format.check_header(&header(format.number), file), Ok(()));
+            for (number, bit) in (1..=format.number).flat_map(|number| (0..32).map(move |bit| (number, bit))) {
+                let mut damaged = header(number);
+                damaged[8 + bit / 8] ^= 1 << (bit % 8);
+                assert!(!is_newer(&damaged), "{} {number}, bit {bit}", format.name);
+            }
+            // A newer format may have its checksum elsewhere.
+            let newer = header(format.number + 1);
+            assert!((Format::PREFIX_BYTES..=newer.len()).all(|length| is_newer(&newer[..length])));
+        }
     }
 
     #[test]

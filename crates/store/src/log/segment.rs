@@ -62,7 +62,7 @@ impl Header {
         identity: Identity,
         sequence: u64,
     ) -> Result<Header, format::Error> {
-        LOG_SEGMENT.check(bytes, file)?;
+        LOG_SEGMENT.check_header(bytes.get(..HEADER_BYTES).unwrap_or(bytes), file)?;
         let Some(bytes) = bytes.get(..HEADER_BYTES) else {
             return Err(LOG_SEGMENT.unreadable(file, "it ends in the middle of its header"));
         };

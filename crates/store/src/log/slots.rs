@@ -134,7 +134,7 @@ fn decode(bytes: &[u8], format: &Format, identity: Identity, file: &Path) -> Res
     if bytes.len() < SLOT_BYTES {
         return Err(Fault::Torn(format.unreadable(file, "it is too short")));
     }
-    let known = format.check(bytes, file);
+    let known = format.check_header(&bytes[..SLOT_BYTES], file);
     if crc32c::crc32c(&bytes[..CHECKSUM_AT]) != u32_at(bytes, CHECKSUM_AT) {
         let problem = format.unreadable(file, "its checksum does not match");
         return Err(Fault::Torn(known.err().unwrap_or(problem)));

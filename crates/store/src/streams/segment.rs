@@ -113,7 +113,7 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
     if head.is_empty() && length == 0 {
         return Err(STREAM_SEGMENT.unreadable(path, "it is empty").into());
     }
-    STREAM_SEGMENT.check(head, path)?;
+    STREAM_SEGMENT.check_header(head, path)?;
     if head != header(base) {
         return Err(STREAM_SEGMENT
             .unreadable(path, "its header is damaged or does not match the file name")

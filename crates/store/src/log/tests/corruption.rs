@@ -164,6 +164,15 @@ async fn newer_format_and_foreign_log_are_reported() {
     let paths = written(&disk).await;
     let mut bytes = disk.get(&paths[1]);
     bytes[8] = 2;
+    let damaged = disk.kill();
+    damaged.set(&paths[1], bytes.clone());
+    let error = reopen(&damaged).unwrap_err();
+    assert!(
+        matches!(error, Error::Format(format::Error::Unreadable { .. })),
+        "{error}"
+    );
+    let checksum = crc32c::crc32c(&bytes[..92]);
+    bytes[92..96].copy_from_slice(&checksum.to_le_bytes());
     let newer = disk.kill();
     newer.set(&paths[1], bytes);
     let error = reopen(&newer).unwrap_err();

@@ -355,12 +355,20 @@ async fn read_reports_corruption() {
 }
 
 #[tokio::test]
-async fn newer_format_is_reported() {
+async fn newer_format_is_distinguished_from_damage() {
     let disk = CrashDisk::default();
     let mut streams = open(&disk, &[]).unwrap();
     fill(&mut streams, STREAM, 3);
     let (path, mut bytes) = files(&disk).remove(0);
     bytes[8] = 9;
+    disk.set(&path, bytes.clone());
+    let error = open(&disk, &[(STREAM, 3)]).err().unwrap();
+    assert!(
+        matches!(error, Error::Format(crate::format::Error::Unreadable { .. })),
+        "{error}"
+    );
+    let checksum = crc32c::crc32c(&bytes[..28]);
+    bytes[28..32].copy_from_slice(&checksum.to_le_bytes());
     disk.set(&path, bytes);
     let error = open(&disk, &[(STREAM, 3)]).err().unwrap();
     assert!(
