@@ -1,6 +1,7 @@
 //! Imports rows that a client sends, from files or etcd. Documents become collection rows, which carry a version counter.
 
-use client::wire::{Code, MigrationRows, MigrationRowsTaken};
+use bytes::Bytes;
+use client::wire::{Code, ExtendedMigrationRows, MigrationRowsTaken};
 use machine::{Body, ChangeId, Consistency, ImportRows, ImportedRow, Index, Shape, Subject, TableProgress, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -8,15 +9,17 @@ use serde_json::value::RawValue;
 use crate::codes::ApiError;
 use crate::documents::collections;
 use crate::documents::service::Stored;
+use crate::http::check_numbers;
 use crate::service::{Api, Call, Written};
 
 /// Writes the next rows of a table for the migration `id`.
 pub(crate) async fn send_rows(
     api: &Api,
     id: u64,
-    call: Call<MigrationRows>,
+    call: Call<ExtendedMigrationRows>,
 ) -> Result<Written<MigrationRowsTaken>, ApiError> {
     let (requested, request) = (call.input, call.request);
+    check_numbers(requested.rows.iter().map(|row| row.expires_at_ms))?;
     let catalog = api.fresh_catalog().await?.1;
     let table = &requested.table;
     let unknown = || {
@@ -40,12 +43,13 @@ pub(crate) async fn send_rows(
             document => document,
         };
         let stored = document.as_deref().filter(|_| is_documents);
-        let until = stored.and_then(explicit_expiry);
+        let until = row.expires_at_ms.map(TimeMs).or_else(|| explicit_expiry(stored?));
         rows.push(ImportedRow {
             cursor: number.to_string(),
-            key: row.key.into(),
-            shape,
-            document: document.map(Into::into),
+            key: row.key,
+            // A collection accepts any JSON document, whatever its shape was in the table that it came from.
+            shape: row.shape.filter(|_| !is_documents).map_or(shape, Shape),
+            document,
             until,
         });
     }
@@ -90,38 +94,47 @@ struct NewRow<'d> {
 
 /// Converts a document into a collection row. Input that is already a row, as written by `seachange migrate export`, is
 /// returned unchanged. If the same document is already stored, its existing row is returned.
-async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Result<String, ApiError> {
-    if serde_json::from_str::<Stored>(&document).is_ok() {
+async fn as_row(api: &Api, collection: &str, key: &Bytes, document: Bytes) -> Result<Bytes, ApiError> {
+    let name = String::from_utf8_lossy(key);
+    if std::str::from_utf8(key).is_err() {
+        let message = format!("document id {name:?} is not valid UTF-8; the request had no effect");
+        return Err(ApiError::new(Code::Malformed, message));
+    }
+    if serde_json::from_slice::<Stored>(&document).is_ok() {
         return Ok(document);
     }
-    let document = RawValue::from_string(document).map_err(|error| {
-        let message = format!("document {key:?} is not valid JSON: {error}; nothing was done");
+    let document: &RawValue = serde_json::from_slice(&document).map_err(|error| {
+        let message = format!("document {name:?} is not valid JSON: {error}; the request had no effect");
         ApiError::new(Code::Malformed, message)
     })?;
     let (_, before) = api
-        .get(collections::APPLICATION, collection, key.to_owned(), Consistency::Stale)
+        .get(collections::APPLICATION, collection, key.clone(), Consistency::Stale)
         .await?;
     let known = before.as_ref().and_then(|row| Stored::read(row).ok());
     if let (Some(row), Some(known)) = (&before, &known)
-        && known.has_document(&document)
+        && known.has_document(document)
     {
-        return Ok(String::from_utf8_lossy(row).into_owned());
+        return Ok(row.clone());
     }
     let new = NewRow {
         version: known.map_or(1, |known| known.version + 1),
         etag: format!("{:016x}", api.environment.chance.next_u64()),
         changed_ms: api.now().log.0,
-        document: &document,
+        document,
     };
-    serde_json::to_string(&new).map_err(|error| ApiError::new(Code::Internal, error.to_string()))
+    let row = serde_json::to_vec(&new).map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+    Ok(row.into())
 }
 
-/// Returns the expiry time that a client set for the document in a row. The host enforces only the expiry time in the
-/// row's metadata.
-fn explicit_expiry(row: &str) -> Option<TimeMs> {
+/// Returns the expiry time that a client set for the document in a row. It applies if the row was exported without its
+/// expiry time, as release 0.2.0 does.
+fn explicit_expiry(row: &[u8]) -> Option<TimeMs> {
     #[derive(Deserialize)]
     struct Origin {
         explicit_expiry_ms: Option<u64>,
     }
-    serde_json::from_str::<Origin>(row).ok()?.explicit_expiry_ms.map(TimeMs)
+    serde_json::from_slice::<Origin>(row)
+        .ok()?
+        .explicit_expiry_ms
+        .map(TimeMs)
 }
