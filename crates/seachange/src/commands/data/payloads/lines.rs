@@ -1,8 +1,6 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, Read};
 
-use client::wire::limits::COMMAND_BYTES_MAX;
-
 use super::whole_numbers::whole_numbers;
 use super::{InvalidPayload, Payload, Source, Types, Unreadable};
 
@@ -10,16 +8,18 @@ use super::{InvalidPayload, Payload, Source, Types, Unreadable};
 pub(super) struct Lines {
     source: Source,
     line: u64,
+    bytes_max: usize,
     /// The fields that [`whole_numbers`] must not change, or `None` to pass lines through unmodified.
     floats: Option<BTreeSet<Vec<u8>>>,
 }
 
 impl Lines {
     /// Creates a reader of NDJSON with the given field types, or of unmodified lines if there are none.
-    pub(super) fn new(source: Source, types: Option<&Types>) -> Lines {
+    pub(super) fn new(source: Source, types: Option<&Types>, bytes_max: usize) -> Lines {
         Lines {
             source,
             line: 0,
+            bytes_max,
             floats: types.map(Types::floats),
         }
     }
@@ -28,7 +28,7 @@ impl Lines {
         loop {
             let mut line = Vec::new();
             // Allow two extra bytes for a CRLF line ending.
-            let most = COMMAND_BYTES_MAX as u64 + 2;
+            let most = self.bytes_max as u64 + 2;
             if self.source.by_ref().take(most).read_until(b'\n', &mut line)? == 0 {
                 return Ok(None);
             }
@@ -38,7 +38,7 @@ impl Lines {
                 line.pop();
                 line.pop_if(|byte| *byte == b'\r');
             }
-            let content = if line.len() > COMMAND_BYTES_MAX {
+            let content = if line.len() > self.bytes_max {
                 if !has_ended {
                     self.source.skip_until(b'\n')?;
                 }

@@ -23,9 +23,6 @@ use lines::Lines;
 use table::Table;
 use text::Text;
 
-/// Maximum number of bytes of the first non-blank line that are examined to detect the format.
-const FIRST_LINE_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1;
-
 /// One payload of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
@@ -89,6 +86,8 @@ pub struct ReadOptions {
     pub text: Vec<String>,
     /// The field types from the command's schema.
     pub types: Types,
+    /// If set, the lines of an NDJSON file are returned unmodified, and may have this many bytes.
+    pub verbatim_bytes_max: Option<usize>,
 }
 
 /// A streaming reader of the payloads in a file.
@@ -118,14 +117,16 @@ impl Payloads {
         let text_bytes = Arc::<AtomicU64>::default();
         let mut text = BufReader::new(Text::new(decompressed, text_bytes.clone()));
         let mut head = Vec::new();
-        let first = first_line(&mut text, &mut head)?;
+        let bytes_max = expected.verbatim_bytes_max.unwrap_or(COMMAND_BYTES_MAX);
+        let first = first_line(&mut text, &mut head, bytes_max + 1)?;
+        let types = Some(&expected.types).filter(|_| expected.verbatim_bytes_max.is_none());
         let format = expected.format.unwrap_or_else(|| Format::of(&head[first.clone()]));
         let delimiter = format::delimiter(format, &head[first]);
         let source: Source = Box::new(Cursor::new(head).chain(text));
         let mut detail = String::new();
         let reading = match format {
-            Format::Ndjson => Reading::Lines(Lines::new(source, Some(&expected.types))),
-            Format::Lines => Reading::Lines(Lines::new(source, None)),
+            Format::Ndjson => Reading::Lines(Lines::new(source, types, bytes_max)),
+            Format::Lines => Reading::Lines(Lines::new(source, None, bytes_max)),
             Format::Json => Reading::Values(Values::new(source, &expected.types)),
             Format::Csv | Format::Tsv => {
                 let table = Table::new(source, delimiter, expected)?;
@@ -144,6 +145,18 @@ impl Payloads {
     #[must_use]
     pub fn description(&self) -> &str {
         &self.description
+    }
+
+    /// Returns whether the file is CSV or TSV.
+    #[must_use]
+    pub fn is_table(&self) -> bool {
+        matches!(self.reading, Reading::Table(_))
+    }
+
+    /// Returns whether a payload's position counts JSON values instead of lines.
+    #[must_use]
+    pub fn counts_values(&self) -> bool {
+        matches!(self.reading, Reading::Values(_))
     }
 
     /// Returns the number of decompressed bytes read so far.
@@ -165,16 +178,23 @@ impl Payloads {
     }
 }
 
-/// Reads into `head` up to the end of the first non-blank line, or up to the maximum command size. Returns the line's
-/// range in `head`.
-fn first_line(text: &mut impl BufRead, head: &mut Vec<u8>) -> Result<std::ops::Range<usize>, Unreadable> {
+/// Rewrites numbers such as `66.0` as integers, as reading a file does unless its lines are verbatim.
+#[must_use]
+pub fn with_whole_numbers(json: Vec<u8>) -> Vec<u8> {
+    whole_numbers::whole_numbers(json, &std::collections::BTreeSet::new())
+}
+
+/// Reads into `head` up to the end of the first non-blank line, or up to `bytes_max`. Returns the line's range in
+/// `head`.
+fn first_line(
+    text: &mut impl BufRead,
+    head: &mut Vec<u8>,
+    bytes_max: usize,
+) -> Result<std::ops::Range<usize>, Unreadable> {
     loop {
         let from = head.len();
-        let read = text
-            .by_ref()
-            .take(FIRST_LINE_BYTES_MAX as u64)
-            .read_until(b'\n', head)?;
-        if read == 0 || !head[from..].trim_ascii().is_empty() || head.len() >= FIRST_LINE_BYTES_MAX {
+        let read = text.by_ref().take(bytes_max as u64).read_until(b'\n', head)?;
+        if read == 0 || !head[from..].trim_ascii().is_empty() || head.len() >= bytes_max {
             return Ok(from..head.len());
         }
     }

@@ -104,6 +104,7 @@ async fn begin(
         format: arguments.format,
         text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
         types: types(arguments, environment).await?,
+        verbatim_bytes_max: None,
     };
     let reading = reading::begin(file, bytes_total, expected, selection, environment).await;
     reading.map_err(|unreadable| {

@@ -1,0 +1,253 @@
+//! `seachange migrate export`: writes rows as newline-delimited JSON.
+
+pub(super) mod documents;
+pub(super) mod line;
+pub(super) mod reader;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use client::Admin;
+use client::wire::{Code, Collection, CollectionList, ExtendedMigrationRow, ServedBy};
+use environment::Environment;
+use machine::DOCUMENTS;
+
+use self::documents::{CHUNKS, HISTORY};
+use self::line::{Line, quoted};
+use self::reader::{Pages, TableReader};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::{durable_file, output};
+
+/// Flags of `migrate export`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Examples:
+  seachange migrate export --app ledger --out ledger.ndjson
+  seachange migrate export --app ledger --table accounts
+
+Each line contains a row with its table, shape and expiry time. A collection is exported with its rules, files and earlier versions.
+Import the file with `seachange migrate start --from ledger.ndjson --app ledger`.")]
+pub struct ExportArguments {
+    /// Name of the application
+    #[arg(long)]
+    pub app: String,
+    /// Table to export; can be repeated [default: all]
+    #[arg(long = "table", value_name = "TABLE")]
+    pub tables: Vec<String>,
+    /// Output file [default: standard output]
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl ExportArguments {
+    /// Exports the rows.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not respond, or if the file cannot be written.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?.here();
+        let Some(path) = &self.out else {
+            return self.export(&admin, std::io::stdout()).await.map(drop);
+        };
+        let cannot_write = || format!("cannot write {}", path.display());
+        let destination = Destination::create(path).with_context(cannot_write)?;
+        let count = self.export(&admin, &destination.file).await?;
+        destination.complete().with_context(cannot_write)?;
+        let count = output::grouped(count);
+        output::progress(format!("exported {count} rows to {}", path.display()));
+        Ok(())
+    }
+
+    /// Writes the selected tables to `out`, and returns the number of rows.
+    async fn export(&self, admin: &Admin, out: impl Write) -> anyhow::Result<u64> {
+        let reader = TableReader::new(admin, &self.app).await?;
+        warn_if_stale(admin).await;
+        let mut collections = Vec::new();
+        if self.app == DOCUMENTS {
+            let list: CollectionList = admin.http().get_json("/v1/collections").await?;
+            collections = list.collections;
+        }
+        let mut tables: Vec<&str> = self.tables.iter().map(String::as_str).collect();
+        if tables.is_empty() {
+            let is_own = |table: &&str| collections.is_empty() || !documents::is_internal(table);
+            tables.extend(reader.tables().filter(is_own));
+        } else if collections.is_empty() && !tables.contains(&CHUNKS) && reader.tables().any(|name| name == CHUNKS) {
+            output::progress(format!(
+                "warning: the export omits the application's blobs. To include them, add --table {CHUNKS}."
+            ));
+        }
+        let mut exporter = Exporter {
+            reader: &reader,
+            out: BufWriter::new(out),
+            count: 0,
+            adds_chunks: !tables.contains(&CHUNKS),
+            adds_history: !tables.contains(&HISTORY),
+            uploads: BTreeSet::new(),
+        };
+        let mut exported = BTreeSet::new();
+        for table in tables.into_iter().filter(|table| exported.insert(*table)) {
+            match collections.iter().find(|collection| collection.name == table) {
+                Some(collection) => exporter.write_collection(collection).await?,
+                None => exporter.write_table(table).await?,
+            }
+        }
+        exporter.out.flush()?;
+        if reader.lacks_expiry_times() {
+            output::progress(
+                "warning: the export has no expiry times, because the node runs a release before 0.3.0. To keep them, \
+                 upgrade the node, or migrate from the running cluster.",
+            );
+        }
+        Ok(exporter.count)
+    }
+}
+
+/// Warns if another cluster serves this cluster's clients, or may do so.
+async fn warn_if_stale(admin: &Admin) {
+    // Release 0.1.0 has no takeovers. Any other failure also affects the export, which reports it.
+    let Ok(handover) = admin.handover().await else {
+        return;
+    };
+    match handover.served_by {
+        ServedBy::Itself => {}
+        ServedBy::Undecided => output::progress(
+            "warning: the exported rows may be stale, because a takeover is in progress or unresolved. \
+             `seachange status` shows its state.",
+        ),
+        ServedBy::Another => output::progress(format!(
+            "warning: the exported rows are stale, because cluster {} has taken over from this one. To export the \
+             current rows, use --at {}.",
+            handover.other.unwrap_or_default(),
+            output::one_line(&handover.addresses.join(","))
+        )),
+    }
+}
+
+/// An output file that gets its name only when it is complete, so that a failed export cannot be mistaken for a whole
+/// one.
+struct Destination<'a> {
+    file: File,
+    path: &'a Path,
+    /// The temporary name. `None` for a device, a pipe or a symbolic link, which is written directly.
+    partial: Option<PathBuf>,
+}
+
+impl<'a> Destination<'a> {
+    fn create(path: &'a Path) -> std::io::Result<Destination<'a>> {
+        let existing = std::fs::symlink_metadata(path).ok();
+        let is_replaceable = existing.as_ref().is_none_or(|existing| existing.is_file());
+        let partial = is_replaceable.then(|| path.with_added_extension("partial"));
+        let file = File::create(partial.as_deref().unwrap_or(path))?;
+        if let Some(existing) = existing.filter(|_| is_replaceable) {
+            file.set_permissions(existing.permissions())?;
+        }
+        Ok(Destination { file, path, partial })
+    }
+
+    fn complete(mut self) -> std::io::Result<()> {
+        if let Some(partial) = &self.partial {
+            self.file.sync_all()?;
+            std::fs::rename(partial, self.path)?;
+            self.partial = None;
+        }
+        durable_file::sync(&self.file, self.path)
+    }
+}
+
+impl Drop for Destination<'_> {
+    fn drop(&mut self) {
+        if let Some(partial) = &self.partial {
+            // The error that ended the export matters more than a failed cleanup.
+            let _ = std::fs::remove_file(partial);
+        }
+    }
+}
+
+struct Exporter<'a, W: Write> {
+    reader: &'a TableReader<'a>,
+    out: BufWriter<W>,
+    count: u64,
+    /// Whether a collection brings its files along. It does not if the whole table of chunks is exported anyway.
+    adds_chunks: bool,
+    /// Whether a collection brings its earlier versions along.
+    adds_history: bool,
+    /// The files whose chunks have been written.
+    uploads: BTreeSet<String>,
+}
+
+impl<W: Write> Exporter<'_, W> {
+    async fn write_table(&mut self, table: &str) -> anyhow::Result<()> {
+        let mut pages = self.reader.pages(table, "");
+        while let Some(rows) = pages.next().await? {
+            self.write_rows(table, rows)?;
+        }
+        Ok(())
+    }
+
+    async fn write_collection(&mut self, collection: &Collection) -> anyhow::Result<()> {
+        let Collection { name, rules } = collection;
+        Line::Collection(collection.clone()).write(&mut self.out)?;
+        self.write_documents(name, self.reader.pages(name, "")).await?;
+        if !self.adds_history {
+            return Ok(());
+        }
+        let versions = self.reader.pages(HISTORY, &documents::history_prefix(name));
+        let result = self.write_documents(HISTORY, versions).await;
+        // A principal that may read only this collection can still export it if it retains no versions.
+        let is_optional = rules.versions.is_none() && rules.versions_for_ms.is_none();
+        let error = result
+            .as_ref()
+            .err()
+            .and_then(|error| error.downcast_ref::<client::Error>());
+        if is_optional && error.is_some_and(|error| error.code() == Code::PermissionDenied) {
+            return Ok(());
+        }
+        result
+    }
+
+    /// Writes documents after their files, so that an import never exposes a document without its file.
+    async fn write_documents(&mut self, table: &str, mut pages: Pages<'_>) -> anyhow::Result<()> {
+        while let Some(rows) = pages.next().await? {
+            for row in &rows {
+                self.write_file_of(table, row).await?;
+            }
+            self.write_rows(table, rows)?;
+        }
+        Ok(())
+    }
+
+    async fn write_file_of(&mut self, table: &str, row: &ExtendedMigrationRow) -> anyhow::Result<()> {
+        let file = documents::file_of(row).filter(|_| self.adds_chunks);
+        let Some(file) = file.filter(|file| self.uploads.insert(file.upload.clone())) else {
+            return Ok(());
+        };
+        let before = self.count;
+        let mut pages = self.reader.pages(CHUNKS, &documents::chunk_prefix(&file.upload));
+        while let Some(chunks) = pages.next().await? {
+            self.write_rows(CHUNKS, chunks)?;
+        }
+        if self.count - before != u64::from(file.pieces) {
+            output::progress(format!(
+                "warning: the file of {} in {table} is incomplete in the export. If it was replaced or deleted \
+                 meanwhile, export again.",
+                quoted(&row.key)
+            ));
+        }
+        Ok(())
+    }
+
+    fn write_rows(&mut self, table: &str, rows: Vec<ExtendedMigrationRow>) -> anyhow::Result<()> {
+        for row in rows {
+            let table = Some(table.to_owned());
+            Line::Row { table, row }.write(&mut self.out)?;
+            self.count += 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,224 @@
+//! Reads the lines of an import file.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{Read, Seek};
+
+use anyhow::{anyhow, bail, ensure};
+use bytes::Bytes;
+use client::wire::ExtendedMigrationRow;
+use machine::limits::DOCUMENT_BYTES_MAX;
+use serde_json::value::RawValue;
+
+use super::super::export::line::{self, Line};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::commands::data::payloads::{self, Format, InvalidPayload, Payloads, ReadOptions, Unreadable};
+
+/// The maximum size of a line without `--key`. An export can have a document twice, once of them with escapes.
+const LINE_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
+/// The maximum number of field names in a message.
+const FIELDS_SHOWN_MAX: usize = 12;
+
+/// A file that can be read more than once.
+pub(super) struct InputFile<'a> {
+    name: &'a str,
+    file: File,
+    /// The file's size when it was opened.
+    bytes: u64,
+    /// The field that contains the key, if each line is a document.
+    key_field: Option<&'a str>,
+}
+
+/// One pass over a file.
+pub(super) struct Lines<'a> {
+    file: &'a InputFile<'a>,
+    payloads: Payloads,
+}
+
+impl<'a> InputFile<'a> {
+    /// Opens a file, or standard input for `-`. A pipe is first copied to a temporary file.
+    pub fn open(path: &'a str, key_field: Option<&'a str>) -> Result<InputFile<'a>, CliError> {
+        let name = if path == "-" { "standard input" } else { path };
+        let open = || {
+            let file = match path {
+                "-" => spool(std::io::stdin())?,
+                path if std::fs::metadata(path)?.is_file() => File::open(path)?,
+                path => spool(File::open(path)?)?,
+            };
+            std::io::Result::Ok((file.metadata()?.len(), file))
+        };
+        let (bytes, file) = open().map_err(|error| CliError::failed(format!("cannot open {name}: {error}"), ""))?;
+        Ok(InputFile {
+            name,
+            file,
+            bytes,
+            key_field,
+        })
+    }
+
+    pub fn name(&self) -> &str {
+        self.name
+    }
+
+    /// Starts a pass over the file. Any earlier pass must have ended.
+    pub fn lines(&self) -> Result<Lines<'_>, CliError> {
+        let open = |format: Option<Format>| {
+            let options = ReadOptions {
+                format,
+                verbatim_bytes_max: self.key_field.is_none().then_some(LINE_BYTES_MAX),
+                ..ReadOptions::default()
+            };
+            let mut file = self.file.try_clone()?;
+            file.rewind()?;
+            Payloads::open(Box::new(file), &options)
+        };
+        let detect = || {
+            // An array on one line is also valid NDJSON, but an array is never a row.
+            let first = open(None)?.next_payload()?.and_then(|payload| payload.content.ok());
+            let is_array = first.is_some_and(|first| first.trim_ascii_start().starts_with(b"["));
+            open(is_array.then_some(Format::Json))
+        };
+        let payloads = detect().map_err(|error| self.unreadable(error))?;
+        Ok(Lines { file: self, payloads })
+    }
+
+    /// Fails if another program has changed the file's size since it was opened.
+    pub fn check_unchanged(&self) -> Result<(), CliError> {
+        let metadata = self.file.metadata().map_err(|error| self.unreadable(error.into()))?;
+        if metadata.len() == self.bytes {
+            return Ok(());
+        }
+        let what = format!(
+            "{} changed during the import, so the import may be incomplete",
+            self.name
+        );
+        Err(CliError::failed(what, "Import the file again when it is complete."))
+    }
+
+    fn unreadable(&self, error: Unreadable) -> CliError {
+        CliError::failed(format!("cannot read {}: {}", self.name, error.what), error.remedy)
+    }
+}
+
+fn spool(mut pipe: impl Read) -> std::io::Result<File> {
+    let mut file = tempfile::tempfile()?;
+    std::io::copy(&mut pipe, &mut file)?;
+    Ok(file)
+}
+
+impl Lines<'_> {
+    /// Returns the next line with its number, or `None` at the end of the file.
+    pub fn next_line(&mut self) -> Result<Option<(u64, Line)>, CliError> {
+        loop {
+            let next = self.payloads.next_payload();
+            let Some(payload) = next.map_err(|error| self.file.unreadable(error))? else {
+                return Ok(None);
+            };
+            let parsed = match (payload.content, self.file.key_field) {
+                // Spreadsheets write an empty row as a line of separators.
+                (Ok(content), _) if content == b"{}" && self.is_table() => continue,
+                (Ok(content), Some(field)) => keyed_document(content, field),
+                (Ok(content), None) => exported_line(content),
+                (Err(InvalidPayload::TooLarge), _) => Err(anyhow!(
+                    "it is too large: a document has at most {DOCUMENT_BYTES_MAX} bytes"
+                )),
+                (Err(error), _) => Err(error.into()),
+            };
+            let number = payload.position;
+            return parsed
+                .map(|line| Some((number, line)))
+                .map_err(|reason| self.invalid(number, &reason));
+        }
+    }
+
+    /// Returns whether the file is CSV or TSV.
+    pub fn is_table(&self) -> bool {
+        self.payloads.is_table()
+    }
+
+    /// Returns the name for a position in this file. A JSON file is counted in values, because they can span lines.
+    pub fn location(&self, position: u64) -> String {
+        let unit = if self.payloads.counts_values() { "value" } else { "line" };
+        format!("{unit} {position}")
+    }
+
+    fn invalid(&self, position: u64, reason: &anyhow::Error) -> CliError {
+        let (location, format) = (self.location(position), self.payloads.description());
+        let what = format!(
+            "cannot import {location} of {} (read as {format}): {reason}",
+            self.file.name
+        );
+        let remedy = match self.file.key_field {
+            Some(_) => {
+                "Use one JSON object per line, or a header in the first line and commas, semicolons or tabs between \
+                 the columns. --key names the key field."
+            }
+            None => "Each line must be {\"key\", \"document\"}, or any object with the key field that --key names.",
+        };
+        CliError::failed(output::one_line(&what), remedy)
+    }
+}
+
+fn exported_line(content: Vec<u8>) -> anyhow::Result<Line> {
+    match Line::parse(&content)? {
+        // Another program wrote this line, and may have written integers as `1.0`.
+        Line::Row { table: None, row } if row.shape.is_none() => Line::parse(&payloads::with_whole_numbers(content)),
+        line => Ok(line),
+    }
+}
+
+/// Parses a document that contains its key in `field`.
+fn keyed_document(content: Vec<u8>, field: &str) -> anyhow::Result<Line> {
+    ensure!(content.trim_ascii_start().starts_with(b"{"), "it is not a JSON object");
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(&content).map_err(line::without_line_number)?;
+    let Some(value) = fields.get(field) else {
+        let names: Vec<&String> = fields.keys().take(FIELDS_SHOWN_MAX).collect();
+        bail!("the key field {field:?} is missing or empty; the fields with a value are {names:?}");
+    };
+    let Some(key) = line::key_of(value) else {
+        bail!("the key field {field:?} is neither a string nor a number");
+    };
+    let row = ExtendedMigrationRow::new(key, Some(Bytes::from(content)));
+    Ok(Line::Row { table: None, row })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str, key_field: Option<&str>) -> Result<Vec<(Bytes, Bytes)>, CliError> {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        std::fs::write(&path, text).unwrap();
+        let file = InputFile::open(path.to_str().unwrap(), key_field)?;
+        let (mut lines, mut rows) = (file.lines()?, Vec::new());
+        while let Some((_, Line::Row { row, .. })) = lines.next_line()? {
+            rows.push((row.key, row.document.unwrap()));
+        }
+        Ok(rows)
+    }
+
+    #[test]
+    fn numeric_keys_keep_their_spelling() {
+        let rows = read("id,n\n1.10,1\n,\n1e3,2\n007,3\n", Some("id")).unwrap();
+        let keys: Vec<Bytes> = rows.into_iter().map(|(key, _)| key).collect();
+        assert_eq!(keys, ["1.10", "1e3", "007"]);
+        assert!(read("{\"a\":1}", Some("id")).is_err());
+        assert!(read("{}", Some("id")).is_err());
+    }
+
+    #[test]
+    fn array_on_one_line_has_several_rows() {
+        assert_eq!(read(r#"[{"id":1},{"id":2}]"#, Some("id")).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn exported_documents_are_read_verbatim() {
+        let large = format!("[1.0, \"{}\"]", "x".repeat(DOCUMENT_BYTES_MAX - 9));
+        let text =
+            format!("{{\"table\":\"t\",\"key\":\"a\",\"document\":{large}}}\n{{\"key\":\"b\",\"document\":1.0}}\n");
+        let rows = read(&text, None).unwrap();
+        assert!(rows[0].1 == large);
+        assert_eq!(rows[1].1, "1");
+    }
+}

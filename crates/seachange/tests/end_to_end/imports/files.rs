@@ -1,0 +1,154 @@
+//! `migrate export`, and imports from files.
+
+use bytes::Bytes;
+use client::HttpRequest;
+use client::wire::CollectionList;
+use serde_json::Value;
+
+use super::{Site, import};
+use crate::binary::{assert_mentions, start_cluster};
+use crate::releases::V0_2_0;
+
+const ADA: &str = r#"{"id":"ada","owner":"Ada Lovelace","balance":100}"#;
+
+impl Site {
+    async fn put(&self, path: &str, media: &str, body: impl Into<Bytes>) {
+        let request = HttpRequest::put(format!("/v1/collections/{path}"), body).header("content-type", media);
+        self.admin.http().send(&request).await.unwrap();
+    }
+
+    async fn get(&self, path: &str) -> Bytes {
+        let request = HttpRequest::get(format!("/v1/collections{path}"));
+        self.admin.http().send(&request).await.unwrap().body
+    }
+
+    /// Exports an application to a file, and returns the file's path.
+    fn export(&self, application: &str, flags: &[&str]) -> String {
+        let path = self.file("export.ndjson", "");
+        self.line
+            .ok(&[&["migrate", "export", "--app", application, "--out", &path], flags].concat());
+        path
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_of_collections_loses_nothing() {
+    let (blue, green) = (Site::start().await, Site::start().await);
+    let rules = r#"{"indexes":[{"name":"n","fields":["n"]}],"versions":3,"expire_after_ms":86400000}"#;
+    blue.put("books", "application/json", rules).await;
+    let cover: Vec<u8> = (0..=255).cycle().take(1_200_000).collect();
+    blue.put("books/documents/cover", "image/png", vec![0; 9]).await;
+    blue.put("books/documents/cover", "image/png", cover.clone()).await;
+    blue.put("books/documents/dune", "application/json", "{\n \"n\": 1.0\n}")
+        .await;
+    green.put("books", "application/json", rules).await;
+    green.put("books/documents/extra", "image/png", vec![1]).await;
+
+    let file = blue.export("documents", &[]);
+    green.line.ok(&import(&file, "documents", &["--prune"]));
+    for table in ["books", "history", "pieces"] {
+        let rows = blue.rows("documents", table).await;
+        assert!(
+            !rows.is_empty() && rows == green.rows("documents", table).await,
+            "{table}"
+        );
+    }
+    assert!(green.rows("documents", "books").await[1].expires_at_ms.is_some());
+
+    // A copy under another name has its own files and versions.
+    let file = blue.export("documents", &["--table", "books"]);
+    blue.line.ok(&import(&file, "documents", &["--table", "copy"]));
+    let list: CollectionList = serde_json::from_slice(&blue.get("").await).unwrap();
+    assert_eq!(list.collections[0].rules, list.collections[1].rules);
+    let drop_original = HttpRequest::delete("/v1/collections/books?for_good=true");
+    blue.admin.http().send(&drop_original).await.unwrap();
+    assert!(blue.get("/copy/documents/cover").await == cover);
+    assert_eq!(blue.get("/copy/documents/cover?version=1").await, vec![0; 9]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_converts_older_shapes() {
+    let (blue, green) = (Site::start().await, Site::start().await);
+    blue.line.install("ledger-1");
+    green.line.install("ledger-2");
+    blue.line.ok(&["send", "ledger", "open", ADA]);
+    green.line.ok(&import(&blue.export("ledger", &[]), "ledger", &[]));
+    let ada: Value = serde_json::from_str(&green.line.ok(&["get", "ledger", "accounts", "ada"])).unwrap();
+    assert_eq!(ada["last"], "Lovelace", "{ada}");
+
+    let newer = green.export("ledger", &[]);
+    assert_mentions(&blue.line.error(1, "failed", &import(&newer, "ledger", &[])), &["ada"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_file_changes_nothing() {
+    let site = Site::start().await;
+    site.line.install("ledger-1");
+    let run = |text: &str, flags: &[&str]| {
+        let file = site.file("rows", text);
+        site.line
+            .run_json(&import(&file, "ledger", &[&["--table", "accounts"], flags].concat()))
+    };
+    let binary = r#"{"key_base64":"/w==","document_base64":"AAE=","expires_at_ms":4102444800000}"#;
+    let rows = format!("{{\"key\":\"a\",\"document\":1}}\n{{\"key\":\"b\",\"document\":null}}\n{binary}\n");
+    assert_eq!(run(&rows, &[]).code, 0);
+    let before = site.rows("ledger", "accounts").await;
+    assert_eq!((before.len(), before[2].expires_at_ms), (3, Some(4_102_444_800_000)));
+    site.line
+        .ok(&import(&site.export("ledger", &[]), "ledger", &["--prune"]));
+
+    let first = r#"{"key":"c","document":1}"#;
+    for second in [r#"{"key":"a"}"#, r#"{"key":"a","docu"#, first] {
+        let message = run(&format!("{first}\n{second}"), &["--prune"]).error(1, "failed");
+        assert_mentions(&message, &["line 2"]);
+    }
+    run("", &["--prune"]).error(1, "failed");
+    let twice = "id,n\nc,1\nc,2\n";
+    assert_mentions(&run(twice, &["--key", "id"]).error(1, "failed"), &["line 2", "line 3"]);
+    assert_eq!(site.rows("ledger", "accounts").await, before);
+
+    assert_eq!(run(twice, &["--key", "id", "--allow-duplicate-keys"]).code, 0);
+    assert_eq!(site.keys("ledger", "accounts").await.len(), 4);
+    assert_eq!(run(first, &["--prune"]).code, 0);
+    assert_eq!(site.keys("ledger", "accounts").await, ["c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retired_cluster_warns_of_stale_export() {
+    let (blue, green) = (Site::start().await, Site::start().await);
+    blue.line.install("ledger-1");
+    green.line.install("ledger-1");
+    let (from, successor) = (&blue.cluster.addresses()[0], &green.cluster.addresses()[0]);
+    let export = ["migrate", "export", "--app", "ledger"];
+    green.line.ok(&import(from, "ledger", &["--follow"]));
+    assert_eq!(blue.line.run(&export).err, "");
+    green.line.ok(&["migrate", "switch", "--from", from]);
+    let retired = blue.line.run(&export);
+    assert_eq!(retired.code, 0, "{retired:?}");
+    assert_mentions(&retired.err, &["stale", successor]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_node_rejects_only_extended_rows() {
+    let Some(binary) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let site = Site::of(start_cluster(&binary, 1, &[], &environment).await, environment);
+    site.line.install("ledger-1");
+    site.line.ok(&["send", "ledger", "open", ADA]);
+    let file = site.export("ledger", &[]);
+    site.line.ok(&["send", "ledger", "open", &ADA.replace("ada", "alan")]);
+    let done = site.line.json(&import(&file, "ledger", &["--prune"]));
+    assert_eq!(
+        (&done["tables"][0]["read"], &done["tables"][0]["deleted"]),
+        (&2.into(), &1.into())
+    );
+
+    let expiring = site.file(
+        "rows",
+        r#"{"table":"accounts","key":"x","document":1,"expires_at_ms":4102444800000}"#,
+    );
+    assert_mentions(
+        &site.line.error(1, "failed", &import(&expiring, "ledger", &[])),
+        &["\"x\"", "0.2.0"],
+    );
+}
