@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The response header of `GET /v1/handover` that lists the clusters from whose backups this cluster descends. It has
-/// their ids, separated by commas. Releases before 0.3.0 do not send it.
+/// their ids, separated by commas. It is absent if there are none, and in releases before 0.3.0.
 pub const RESTORED_FROM_HEADER: &str = "seachange-restored-from";
 
 /// The response to `GET /v1/handover/lineage`.

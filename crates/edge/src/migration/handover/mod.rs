@@ -70,11 +70,8 @@ pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
             .collect(),
     };
     let restored_from = Vec::from_iter(catalog.lineage.restored_from.iter().map(|one| one.name()));
-    let headers = [
-        (SUCCESSORS_HEADER, successors(&catalog)),
-        (RESTORED_FROM_HEADER, restored_from.join(",")),
-    ];
-    Ok((headers, Json(record)).into_response())
+    let origin = (!restored_from.is_empty()).then(|| [(RESTORED_FROM_HEADER, restored_from.join(","))]);
+    Ok(([(SUCCESSORS_HEADER, successors(&catalog))], origin, Json(record)).into_response())
 }
 
 fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {
