@@ -1,5 +1,6 @@
 //! `seachange bench`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use environment::Environment;
@@ -9,13 +10,15 @@ use crate::cli::credentials::Credentials;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
-use crate::commands::demo::bench::{self, Plan};
+use crate::commands::demo::bench::{self, Plan, migration};
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Measure command throughput, latency, and the longest time without an acknowledgement
     Write(WriteArguments),
+    /// Measure the copy rate and the pause at the cutover of a migration between two clusters on this machine
+    Migration(MigrationArguments),
 }
 
 /// Flags of `bench write`.
@@ -50,6 +53,29 @@ pub struct WriteArguments {
     pub json: bool,
 }
 
+/// Flags of `bench migration`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange bench migration --rows 10000 --baseline ./seachange-0.2.0")]
+pub struct MigrationArguments {
+    /// Table sizes to measure
+    #[arg(long, default_value = "10000,1000000", value_name = "N[,…]", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    pub rows: Vec<u32>,
+    /// Number of clients that each send one command at a time during the cutovers
+    #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub clients: u16,
+    /// Number of nodes in each cluster
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    pub nodes: u8,
+    /// Another Seachange binary to measure for comparison, of release 0.2.0 or later
+    #[arg(long, value_name = "FILE")]
+    pub baseline: Option<PathBuf>,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub json: bool,
+}
+
 impl Command {
     /// Runs the subcommand.
     ///
@@ -66,7 +92,21 @@ impl Command {
                 };
                 unless_interrupted(arguments.run(&environment)).await
             }
+            Command::Migration(arguments) => unless_interrupted(arguments.run(&environment)).await,
         }
+    }
+}
+
+impl MigrationArguments {
+    async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let plan = migration::Plan {
+            rows: self.rows,
+            clients: self.clients.into(),
+            nodes: self.nodes.into(),
+            baseline: self.baseline,
+        };
+        let report = migration::run(&plan, environment).await?;
+        output::json_or_line(self.json, &report, report.table())
     }
 }
 

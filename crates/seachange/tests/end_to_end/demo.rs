@@ -56,3 +56,17 @@ fn table_move_survives_leader_kills() {
     assert!(report["acknowledged"].as_u64() > Some(1000), "{report}");
     assert_eq!(result.code, 0, "{result:?}");
 }
+
+#[test]
+fn side_by_side_migration_loses_nothing() {
+    let arguments = "demo --scene side-by-side --seconds 5 --resources 1000 --clients 4 --json";
+    let result = run(Command::new(program()).args(arguments.split(' ')));
+    let report: Value = serde_json::from_str(result.out.trim()).unwrap_or_else(|error| panic!("{error}: {result:?}"));
+    for writes in [&report, &report["files"], &report["kafka_records"]] {
+        assert!(writes["acknowledged"].as_u64() > Some(20), "{report}");
+        for key in ["lost", "doubled", "failed"] {
+            assert_eq!(writes[key], 0, "{key}: {report}");
+        }
+    }
+    assert_eq!(result.code, 0, "{result:?}");
+}

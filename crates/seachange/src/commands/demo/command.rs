@@ -18,7 +18,7 @@ pub enum Scene {
     Versions,
     /// Move the properties of resources into their own table, revert, and then move them permanently
     Tables,
-    /// Let another cluster take over while clients keep writing, and then revert
+    /// Migrate resources, files and a Kafka topic to a cluster that runs the next version, and back
     SideBySide,
 }
 

@@ -2,6 +2,7 @@
 
 mod histogram;
 mod load;
+pub mod migration;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -193,6 +193,11 @@ impl LocalCluster {
         self.nodes[number].add_flags(flags);
     }
 
+    /// Makes each node use its current Kafka port after a restart, instead of a new free port.
+    pub fn keep_kafka_ports(&mut self) {
+        self.nodes.iter_mut().for_each(LocalNode::keep_kafka_port);
+    }
+
     /// Restarts a stopped node with the same addresses and data directory.
     ///
     /// # Errors

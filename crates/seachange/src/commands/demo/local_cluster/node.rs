@@ -124,6 +124,13 @@ impl LocalNode {
         self.ready.kafka.as_deref()
     }
 
+    pub(super) fn keep_kafka_port(&mut self) {
+        let value = self.flags.iter_mut().skip_while(|flag| *flag != "--kafka").nth(1);
+        if let Some((value, address)) = value.zip(self.ready.kafka.as_ref()) {
+            value.clone_from(address);
+        }
+    }
+
     pub(super) fn set_program(&mut self, program: &Path) {
         self.program = program.to_owned();
     }

@@ -21,7 +21,7 @@ use crate::cli::connection::{admin_at, client_at};
 use crate::cli::output;
 use crate::commands::apps::package::PlanOptions;
 use report::{MovedReport, PhaseReport, Report};
-use sets::send_sets;
+pub(super) use sets::send_sets;
 use tally::{Expected, Set};
 
 /// Number of resources per `import` command.
@@ -168,6 +168,8 @@ impl<'e> Scenario<'e> {
             invented: 0,
             failed: ends().count() as u64 - acknowledged,
             retried,
+            files: None,
+            kafka_records: None,
             moved: self.moved,
             phases: phases.collect(),
             digests_equal,

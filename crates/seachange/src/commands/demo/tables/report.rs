@@ -24,6 +24,12 @@ pub struct Report {
     pub failed: u64,
     /// Number of automatic retries by the clients.
     pub retried: u64,
+    /// The files that were uploaded, if the scenario has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<WritesReport>,
+    /// The records that were written to a Kafka topic, if the scenario has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kafka_records: Option<WritesReport>,
     /// One record for each time that rows were moved or copied.
     pub moved: Vec<MovedReport>,
     /// The phases, in order.
@@ -32,6 +38,19 @@ pub struct Report {
     pub digests_equal: bool,
     /// Whether all checks passed and no request failed.
     pub ok: bool,
+}
+
+/// The outcomes of writes other than commands.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub struct WritesReport {
+    /// Number of writes that were acknowledged.
+    pub acknowledged: u64,
+    /// Number of acknowledged writes that are missing or damaged.
+    pub lost: u64,
+    /// Number of acknowledged writes that are stored more than once.
+    pub doubled: u64,
+    /// Number of writes that failed despite retries.
+    pub failed: u64,
 }
 
 /// Statistics for the rows that were moved before a switch.
@@ -65,14 +84,24 @@ impl Report {
         self.ok = self.problems().is_empty();
     }
 
+    /// Stores the verified files and Kafka records, and sets `ok`.
+    pub fn add_writes(&mut self, files: WritesReport, kafka_records: WritesReport) {
+        (self.files, self.kafka_records) = (Some(files), Some(kafka_records));
+        self.ok = self.problems().is_empty();
+    }
+
     /// Returns a description of each failed check.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
+        let (files, records) = (self.files.unwrap_or_default(), self.kafka_records.unwrap_or_default());
         let mut problems = failed_checks(&[
             (self.lost, "resources lack an acknowledged write"),
             (self.doubled, "resources were written more often than requested"),
             (self.invented, "rows belong to no resource"),
-            (self.failed, "requests failed"),
+            (self.failed + files.failed + records.failed, "requests failed"),
+            (files.lost, "files are missing or damaged"),
+            (records.lost, "Kafka records are missing"),
+            (records.doubled, "Kafka records are duplicated"),
         ]);
         if !self.digests_equal {
             problems.push("the nodes' digests differ".into());
@@ -105,6 +134,15 @@ impl Report {
             ("lost", grouped(self.lost)),
             ("applied twice", grouped(self.doubled)),
         ];
+        for (name, writes) in [("files", self.files), ("Kafka records", self.kafka_records)] {
+            summary.extend(writes.map(|writes| {
+                let [acknowledged, lost, doubled] = [writes.acknowledged, writes.lost, writes.doubled].map(grouped);
+                (
+                    name,
+                    format!("{acknowledged} acknowledged, {lost} lost, {doubled} stored twice"),
+                )
+            }));
+        }
         summary.extend(moved);
         let digests = if self.digests_equal { "equal" } else { "DIFFERENT" };
         summary.push(("running digest on all nodes", digests.into()));
@@ -149,6 +187,8 @@ mod tests {
                 invented: 0,
                 failed,
                 retried: 0,
+                files: None,
+                kafka_records: None,
                 moved: vec![MovedReport {
                     rows: 2000,
                     seconds: 0.5,
@@ -172,7 +212,17 @@ mod tests {
             spoil(&mut findings);
             findings
         };
+        let with_writes = |spoil: fn(&mut [WritesReport; 2])| {
+            let (mut report, mut writes) = (passing.clone(), [WritesReport::default(); 2]);
+            spoil(&mut writes);
+            report.add_writes(writes[0], writes[1]);
+            report
+        };
         for wrong in [
+            with_writes(|[files, _]| files.lost = 1),
+            with_writes(|[files, _]| files.failed = 1),
+            with_writes(|[_, records]| records.lost = 1),
+            with_writes(|[_, records]| records.doubled = 1),
             report(one(|findings| findings.lost = 1), true, 0),
             report(one(|findings| findings.doubled = 1), true, 0),
             report(one(|findings| findings.invented = 1), true, 0),
