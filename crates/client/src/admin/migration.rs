@@ -7,9 +7,10 @@ use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{
-    HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled, MigrationList, MigrationRequest,
-    MigrationRows, MigrationRowsTaken, MigrationStep, Planned, RangeDigest, RangeParameters, ReopenRequest, StepTaken,
-    TakeoverList, TakeoverRequest,
+    Code, ExtendedMigrationRequest, HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled,
+    MigrationDetails, MigrationList, MigrationRequest, MigrationRows, MigrationRowsTaken, MigrationStep, Planned,
+    Problem, RangeDigest, RangeParameters, ReopenRequest, ResynchronizeRequest, StepTaken, TakeoverList,
+    TakeoverRequest,
 };
 
 impl Admin {
@@ -21,12 +22,51 @@ impl Admin {
         self.http.get_json("/v1/migrations").await
     }
 
+    /// Returns a migration with its options, counts and verdict.
+    ///
+    /// # Errors
+    /// Returns [`Code::UnknownChange`] if there is no such migration. See also [`Http::send`].
+    pub async fn migration(&self, id: u64) -> Result<MigrationDetails, Error> {
+        match self.http.get_json(&format!("/v1/migrations/{id}")).await {
+            // Release 0.2.0 only lists its migrations, all of which use the feed engine.
+            Err(error) if error.code() == Code::MethodNotAllowed => {}
+            result => return result,
+        }
+        let MigrationList { index, migrations } = self.migrations().await?;
+        let found = migrations.into_iter().find(|record| record.id == id);
+        found.map(|record| MigrationDetails::new(index, record)).ok_or_else(|| {
+            let problem = Problem::new(Code::UnknownChange, format!("there is no migration {id}"));
+            Error::Problem(Box::new(problem))
+        })
+    }
+
     /// Plans a migration of rows from another cluster, and returns its id.
     ///
     /// # Errors
     /// See [`Http::send`].
     pub async fn plan_migration(&self, parameters: &MigrationRequest) -> Result<Planned, Error> {
         self.http.post_json("/v1/migrations", parameters).await
+    }
+
+    /// Plans a migration like [`Admin::plan_migration`], with the options that release 0.3.0 added.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn plan_extended_migration(&self, parameters: &ExtendedMigrationRequest) -> Result<Planned, Error> {
+        self.http.post_json("/v1/migrations", parameters).await
+    }
+
+    /// Makes a migration that uses the journal engine scan its source again.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn resynchronize_migration(
+        &self,
+        id: u64,
+        parameters: &ResynchronizeRequest,
+    ) -> Result<MigrationControlled, Error> {
+        let path = format!("/v1/migrations/{id}/resynchronize");
+        self.http.post_json(&path, parameters).await
     }
 
     /// Controls a migration, for example to pause or resume it.

@@ -1,17 +1,17 @@
-//! `GET` and `POST /v1/migrations`, and `POST /v1/migrations/{migration}`: copying rows from another cluster.
+//! `/v1/migrations`: copying rows from another cluster.
 
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{
-    Code, MigrationList, MigrationRecord, MigrationRequest, MigrationRows, MigrationRowsTaken, MigrationSteered,
-    MigrationStep, MigrationStreamRecord, MigrationTableRecord, Planned,
+    Code, ExtendedMigrationRequest, ExtendedMigrationRows, MigrationDetails, MigrationList, MigrationRowsTaken,
+    MigrationSteered, MigrationStep, Planned, ResynchronizeRequest,
 };
-use machine::{Body, Change, ChangeId, ControlMigration, Migration, MigrationTable, Subject, TableProgress};
+use machine::migration::model::replication::Replicate;
+use machine::{Body, ChangeId, ControlMigration, Subject};
 
-use super::service;
-use crate::apps::changes;
+use super::{details, service};
 use crate::codes::ApiError;
-use crate::http::error_sets::{CatalogProblems, WRITE, problems};
+use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::media::Media;
@@ -20,6 +20,7 @@ use crate::limits::ROWS_BODY_BYTES_MAX;
 use crate::service::{Api, Call, RequestContext, Written};
 
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
+problems!(ShowProblems: ANY, &[Code::UnknownChange, Code::Unavailable]);
 problems!(MigrationProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
 /// List the retained migrations
@@ -30,7 +31,7 @@ problems!(MigrationProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused])
 pub(crate) async fn list(api: Api) -> Result<Json<MigrationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let all = catalog.changes.iter().filter_map(|(id, change)| match &change.subject {
-        Subject::Migration(migration) => Some(record(*id, change, migration)),
+        Subject::Migration(migration) => Some(details::record(*id, change, migration)),
         Subject::Application(_)
         | Subject::Level(_)
         | Subject::Members(_)
@@ -43,22 +44,44 @@ pub(crate) async fn list(api: Api) -> Result<Json<MigrationList>, ApiError> {
     }))
 }
 
+/// Show a migration
+///
+/// Returns the fields of the list, with the migration's options, its row counts, and the result of its latest
+/// verification.
+#[utoipa::path(
+    get, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "show_migration",
+    params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
+    responses((status = 200, description = "The migration.", body = MigrationDetails), ShowProblems),
+)]
+pub(crate) async fn show(api: Api, UrlPath(id): UrlPath<u64>) -> Result<Json<MigrationDetails>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let details = details::of(index, &catalog, ChangeId(id));
+    details.map(Json).ok_or_else(|| unknown(id))
+}
+
+fn unknown(id: u64) -> ApiError {
+    ApiError::new(Code::UnknownChange, format!("there is no migration {id}"))
+}
+
 /// Copy rows from another cluster
 ///
 /// The leader reads the source cluster's tables while the source keeps serving, and resumes after any interruption.
 /// With `follow`, it also replicates later writes until the migration is stopped (`POST /v1/changes/{change}/abort`).
-/// Existing rows with the same keys are replaced. Collections that are missing in this cluster are created.
+/// Collections that are missing in this cluster are created. Repeating the request returns the running migration.
+///
+/// If both clusters are at level 3, the copy is verified with digests, and it stops at a row that this cluster wrote
+/// unless `overwrite` is set. Otherwise, existing rows with the same keys are replaced.
 #[utoipa::path(
     post, path = "/v1/migrations", tag = "migrations", operation_id = "plan_migration",
-    request_body(content = MigrationRequest, description = "The source cluster and the data to copy.", example = json!({
+    request_body(content = ExtendedMigrationRequest, description = "The source cluster and the data to copy.", example = json!({
         "from": ["127.0.0.1:8070"], "application": "ledger", "tables": [{"from": "accounts"}], "follow": true
     })),
     responses((status = 200, description = "The migration's id.", body = client::wire::Planned), PlanProblems),
 )]
 pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) -> Result<Written<Planned>, ApiError> {
     let request = api.buffer_json(request, "a migration").await?;
-    let form = "{\"from\": [addresses], \"application\", \"tables\", \"follow\", \"rows_per_second\", \"within_ms\"}";
-    let input = request.parse_json(form)?;
+    let form = "{\"from\": [addresses], \"application\", \"tables\", \"follow\", \"mapping\", \"overwrite\", ...}";
+    let input: ExtendedMigrationRequest = request.parse_json(form)?;
     service::plan_migration(&api, &context, Call { input, request }).await
 }
 
@@ -69,7 +92,7 @@ pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) ->
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}/rows", tag = "migrations", operation_id = "send_rows",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
-    request_body(content = MigrationRows, description = "The next rows of a table.", example = json!({
+    request_body(content = ExtendedMigrationRows, description = "The next rows of a table.", example = json!({
         "table": "accounts", "rows": [{"key": "ada", "document": "{\"balance\": 1}"}], "all": true
     })),
     responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), MigrationProblems),
@@ -83,7 +106,7 @@ pub(crate) async fn send_rows(
     let request = api.buffer_up_to(request, ROWS_BODY_BYTES_MAX, "rows").await?;
     let json = request.body.clone();
     let parsing = move || parse(&json, "{\"table\", \"rows\": [{\"key\", \"document\"}], \"all\"}");
-    let input: MigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
+    let input: ExtendedMigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
     service::send_rows(&api, id, Call { input, request }).await
 }
 
@@ -115,45 +138,38 @@ pub(crate) async fn control(
         .await
 }
 
-fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationRecord {
-    let plan = &migration.plan;
-    let tables = plan.tables.iter().zip(&migration.tables);
-    let streams = plan.streams.iter().zip(&migration.streams);
-    let last = change.history.last().filter(|_| change.stage.is_final());
-    MigrationRecord {
-        id: id.0,
-        stage: changes::show_stage(change.stage),
-        application: plan.application.clone(),
-        from: plan.from.clone(),
-        cluster: plan.cluster.name(),
-        follow: plan.follow,
-        whole: plan.whole,
-        paused: migration.paused,
-        rows_per_second: plan.rate,
-        trouble: Some(migration.source_error.clone()).filter(|error| !error.is_empty()),
-        tables: tables.map(|(spec, progress)| table_record(spec, progress)).collect(),
-        streams: streams
-            .map(|(name, progress)| MigrationStreamRecord {
-                name: name.clone(),
-                taken: progress.imported,
-            })
-            .collect(),
-        ended: last.map(|event| event.index.0),
+/// Resynchronize a migration
+///
+/// The migration scans the source again, and repairs the rows that differ. It must use the journal engine.
+#[utoipa::path(
+    post, path = "/v1/migrations/{migration}/resynchronize", tag = "migrations", operation_id = "resynchronize_migration",
+    params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
+    request_body(content = Option<ResynchronizeRequest>, description = "Optional.", example = json!({"overwrite": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), MigrationProblems),
+)]
+pub(crate) async fn resynchronize(
+    api: Api,
+    UrlPath(id): UrlPath<u64>,
+    request: Request,
+) -> Result<Written<MigrationSteered>, ApiError> {
+    let request = api.buffer_json(request, "a step").await?;
+    let requested: ResynchronizeRequest = request.parse_optional_json("{\"overwrite\", \"accept_restored_source\"}")?;
+    let (change, catalog) = (ChangeId(id), api.fresh_catalog().await?.1);
+    if !catalog.replications.contains_key(&change) {
+        if catalog.migrations().all(|(running, ..)| running != change) {
+            return Err(unknown(id));
+        }
+        let detail = format!(
+            "migration {id} uses the feed engine, which cannot resynchronize, so the request had no effect: stop it and \
+             start it again"
+        );
+        return Err(ApiError::new(Code::ChangeRefused, detail));
     }
-}
-
-fn table_record(spec: &MigrationTable, progress: &TableProgress) -> MigrationTableRecord {
-    MigrationTableRecord {
-        from: spec.from.clone(),
-        to: spec.to.clone(),
-        program: Some(spec.program.clone()).filter(|program| !program.is_empty()),
-        undo: Some(spec.undo.clone()).filter(|program| !program.is_empty()),
-        command: Some(spec.command.clone()).filter(|command| !command.is_empty()),
-        read: progress.read,
-        written: progress.written,
-        deleted: progress.deleted,
-        left_out: progress.left_out,
-        reached: progress.reached.map(|index| index.0),
-        stuck: progress.stuck.as_ref().map(machine::RowViolation::message),
-    }
+    let body = Body::Replicate(Replicate::Resynchronize {
+        change,
+        overwrite: requested.overwrite,
+        accept_restored_source: requested.accept_restored_source,
+    });
+    api.commit(request, body, false, |index| MigrationSteered { index: index.0 })
+        .await
 }

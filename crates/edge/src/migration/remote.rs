@@ -18,13 +18,13 @@ pub(crate) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, Ap
 
 /// Requests the id of the other cluster.
 pub(crate) async fn cluster_of(other: &Admin) -> Result<ClusterId, ApiError> {
-    let status = other.status().await.map_err(remote_error)?;
-    let cluster = u64::from_str_radix(&status.cluster, 16).map(ClusterId);
-    cluster.map_err(|error| {
-        let detail = format!(
-            "the other cluster reported the invalid id {:?}: {error}",
-            status.cluster
-        );
+    cluster_id(&other.status().await.map_err(remote_error)?.cluster)
+}
+
+/// Parses the id that another cluster reported.
+pub(crate) fn cluster_id(name: &str) -> Result<ClusterId, ApiError> {
+    u64::from_str_radix(name, 16).map(ClusterId).map_err(|error| {
+        let detail = format!("the other cluster reported the invalid id {name:?}: {error}");
         ApiError::new(Code::Unavailable, detail)
     })
 }

@@ -1,15 +1,18 @@
-//! Planning of a migration, which includes creating the collections that it needs.
+//! Planning of a migration.
 
 use client::Admin;
-use client::wire::{Code, Collection, MigrationRequest, Planned, TableList};
+use client::wire::{ExtendedMigrationRequest, MigrationRequest, MigrationTableSpec, Planned};
 use machine::limits::MANIFEST_ITEMS_MAX;
-use machine::{Body, Catalog, Change, ChangeId, ClusterId, Migration, MigrationTable, PlanMigration, TimeMs};
+use machine::migration::model::mapping::Mapping;
+use machine::migration::model::replication::{Replicate, ReplicationOptions};
+use machine::{Body, Catalog, ChangeId, ClusterId, MigrationTable, PlanMigration, TimeMs};
 
+use super::engine::{Engine, Source, journal_option, refusal};
+use super::tables;
 use crate::apps::programs;
 use crate::codes::ApiError;
-use crate::documents::collections;
 use crate::http::check_numbers;
-use crate::migration::remote::{announce, cluster_of, other_cluster, remote_error};
+use crate::migration::remote::{announce, remote_error};
 use crate::routing::forward::Forward;
 use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written};
 
@@ -22,96 +25,168 @@ impl Operation for MigrationRequest {
     }
 }
 
-/// Plans a migration, or returns the running one that has the same source and tables.
+/// Plans a migration, or returns the running one that has the same source, tables and mapping.
 pub(crate) async fn plan_migration(
     api: &Api,
     context: &RequestContext,
-    call: Call<MigrationRequest>,
+    call: Call<ExtendedMigrationRequest>,
 ) -> Result<Written<Planned>, ApiError> {
     let (requested, request) = (call.input, call.request);
-    check_numbers([requested.rows_per_second, requested.within_ms])?;
+    validate(api, &requested).await?;
     if requested.from.is_empty() {
         return plan_import(api, request, &requested).await;
     }
-    let source = other_cluster(api, &requested.from)?;
-    let cluster = cluster_of(&source).await?;
-    let tables = source.tables(&requested.application).await.map_err(remote_error)?;
+    let source = Source::fetch(api, &requested.from, &requested.application).await?;
+    source.check_request(&api.cluster.catalog(), &requested)?;
     let events = requested
         .events
         .unwrap_or(requested.follow && requested.tables.is_empty());
     let mut streams = if events {
-        streams_of(&source, &requested.application).await?
+        streams_of(&source.admin, &requested.application).await?
     } else {
         Vec::new()
     };
-    let tables = if requested.tables.is_empty() {
-        common_tables(api, context, &source, &requested.application, &tables).await?
-    } else {
-        read_tables(api, context, &source, &requested, &tables).await?
-    };
-    if let Some(change) = find_existing(&api.fresh_catalog().await?.1, cluster, &requested, &tables) {
-        return Ok(Written::Unchanged(Planned { change: change.0 }));
-    }
+    let (tables, mapping) = tables::select(api, context, &source, &requested).await?;
     let whole = events && requested.tables.iter().all(|table| table.command.is_none());
     if requested.follow && whole {
         add_implicit_streams(api, &requested.application, &mut streams);
     }
-    if requested.follow {
-        announce(api, &source, cluster).await?;
-    }
     let plan = PlanMigration {
-        application: requested.application,
-        from: requested.from,
-        cluster,
-        tables,
+        cluster: source.layout.cluster,
         streams,
-        since: None,
         follow: requested.follow,
         whole,
-        rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
-        deadline: deadline(api, requested.within_ms),
+        ..plan_of(api, &requested, tables)
     };
-    api.propose_plan(request, Body::PlanMigration(plan)).await
-}
-
-/// Returns the deadline in log time, which stays consistent across leader changes.
-fn deadline(api: &Api, within_ms: Option<u64>) -> Option<TimeMs> {
-    within_ms.map(|within| TimeMs(api.now().log.0.saturating_add(within)))
-}
-
-/// Returns a running migration with the same source and tables, so that a repeated request is idempotent.
-fn find_existing(
-    catalog: &Catalog,
-    cluster: ClusterId,
-    requested: &MigrationRequest,
-    tables: &[MigrationTable],
-) -> Option<ChangeId> {
-    let mut all = catalog.migrations_from(cluster);
-    let same = |(_, _, migration): &(ChangeId, &Change, &Migration)| {
-        let plan = &migration.plan;
-        plan.application == requested.application && plan.follow == requested.follow && plan.tables == tables
-    };
-    all.find(same).map(|(id, ..)| id)
-}
-
-/// Plans a migration whose rows are sent by a client.
-async fn plan_import(api: &Api, request: Forward, requested: &MigrationRequest) -> Result<Written<Planned>, ApiError> {
-    let mut tables = Vec::new();
-    for table in &requested.tables {
-        if let Some(program) = &table.program {
-            programs::require_program(api, program).await?;
-        }
-        tables.push(MigrationTable {
-            from: table.from.clone(),
-            to: table.to.clone().unwrap_or_else(|| table.from.clone()),
-            program: adapt_program(&requested.application, table.program.as_ref()),
-            undo: String::new(),
-            command: table.command.clone().unwrap_or_default(),
-        });
+    let catalog = api.fresh_catalog().await?.1;
+    if let Some(change) = find_existing(&catalog, &plan, &mapping) {
+        let planned = Planned { change: change.0 };
+        return match confirmation(&catalog, change, source.engine, &requested) {
+            Some(body) => api.commit(request, body, false, |_| planned).await,
+            None => Ok(Written::Unchanged(planned)),
+        };
     }
+    if requested.follow {
+        announce(api, &source.admin, plan.cluster).await?;
+    }
+    let body = match source.engine {
+        Engine::Feed { .. } => Body::PlanMigration(plan),
+        Engine::Journal { history } => {
+            let options = ReplicationOptions {
+                overwrite: requested.overwrite,
+                accept_restored_source: requested.accept_restored_source,
+                source_history: history,
+                concurrency: requested.concurrency.unwrap_or_default(),
+                page_size: requested.page_size.unwrap_or_default(),
+                mirrors_source: false,
+            };
+            Body::Replicate(Replicate::Plan { plan, options, mapping })
+        }
+    };
+    api.propose_plan(request, body).await
+}
+
+/// Plans a migration of tables that the source has gained since the running migration `parent` was planned. It has the
+/// parent's source, engine and options, and copies the rows unchanged.
+pub(crate) async fn plan_additional(
+    api: &Api,
+    context: &RequestContext,
+    catalog: &Catalog,
+    parent: ChangeId,
+    names: Vec<String>,
+) -> Result<ChangeId, ApiError> {
+    let Some((.., migration)) = catalog.migrations().find(|(id, ..)| *id == parent) else {
+        return Err(refusal(format!("migration {parent} has ended")));
+    };
+    let parent_plan = &migration.plan;
+    let source = Source::fetch(api, &parent_plan.from, &parent_plan.application).await?;
     let plan = PlanMigration {
+        tables: names.iter().map(|name| tables::unchanged(name)).collect(),
+        streams: Vec::new(),
+        since: None,
+        follow: true,
+        whole: false,
+        deadline: None,
+        ..parent_plan.clone()
+    };
+    for table in &plan.tables {
+        tables::require_collection(api, context, &source, table).await?;
+    }
+    let call = context.call(request_for(&plan))?;
+    let body = match (catalog.replications.get(&parent), source.engine) {
+        (Some(replication), Engine::Journal { history }) => {
+            let options = ReplicationOptions {
+                // The source of a reverse migration is serving, so its rows are the newer ones.
+                overwrite: replication.options.overwrite || parent_plan.since.is_some(),
+                source_history: history,
+                mirrors_source: false,
+                ..replication.options.clone()
+            };
+            let mapping = replication.mapping.for_new_tables(plan.tables.len());
+            Body::Replicate(Replicate::Plan { plan, options, mapping })
+        }
+        (None, _) | (_, Engine::Feed { .. }) => Body::PlanMigration(plan),
+    };
+    let planned = api.propose_plan(call.request, body).await?.into_result().await?;
+    Ok(ChangeId(planned.change))
+}
+
+/// Returns the request that is equivalent to a plan of unchanged tables.
+fn request_for(plan: &PlanMigration) -> MigrationRequest {
+    let table = |table: &MigrationTable| MigrationTableSpec {
+        from: table.from.clone(),
+        to: None,
+        program: None,
+        undo: None,
+        command: None,
+    };
+    MigrationRequest {
+        from: plan.from.clone(),
+        application: plan.application.clone(),
+        tables: plan.tables.iter().map(table).collect(),
+        follow: plan.follow,
+        events: Some(false),
+        rows_per_second: Some(plan.rate),
+        within_ms: None,
+    }
+}
+
+/// Checks what does not depend on the source, so that an invalid request creates no collections.
+async fn validate(api: &Api, requested: &ExtendedMigrationRequest) -> Result<(), ApiError> {
+    let (concurrency, page_size) = (requested.concurrency, requested.page_size);
+    check_numbers([requested.rows_per_second, requested.within_ms, concurrency, page_size])?;
+    let problem = if concurrency == Some(0) || page_size == Some(0) {
+        Some("`concurrency` and `page_size` must be at least 1")
+    } else if requested.undo.is_some() && requested.program.is_none() {
+        Some("`undo` requires `program`")
+    } else if requested.program.is_some() && !requested.tables.is_empty() {
+        Some("`program` applies to all tables, so omit `tables`, or specify a program for each of them")
+    } else {
+        None
+    };
+    if let Some(problem) = problem {
+        return Err(ApiError::malformed(format!("{problem}; the request had no effect")));
+    }
+    let mut all: Vec<&String> = requested.mapping.programs().collect();
+    all.extend(requested.program.iter().chain(&requested.undo));
+    for table in &requested.tables {
+        all.extend(table.program.iter().chain(&table.undo));
+    }
+    all.sort();
+    all.dedup();
+    for program in all {
+        programs::require_program(api, program).await?;
+    }
+    Ok(())
+}
+
+/// Returns the plan that copies `tables` once, without streams, and without a source cluster's id.
+fn plan_of(api: &Api, requested: &ExtendedMigrationRequest, tables: Vec<MigrationTable>) -> PlanMigration {
+    // The deadline is in log time, which stays consistent across leader changes.
+    let deadline = |within: u64| TimeMs(api.now().log.0.saturating_add(within));
+    PlanMigration {
         application: requested.application.clone(),
-        from: Vec::new(),
+        from: requested.from.clone(),
         cluster: ClusterId(0),
         tables,
         streams: Vec::new(),
@@ -119,8 +194,57 @@ async fn plan_import(api: &Api, request: Forward, requested: &MigrationRequest) 
         follow: false,
         whole: false,
         rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
-        deadline: deadline(api, requested.within_ms),
+        deadline: requested.within_ms.map(deadline),
+    }
+}
+
+/// Returns a running migration with the same source, tables and mapping, so that a repeated request is idempotent.
+fn find_existing(catalog: &Catalog, plan: &PlanMigration, mapping: &Mapping) -> Option<ChangeId> {
+    catalog.migrations_from(plan.cluster).find_map(|(id, _, migration)| {
+        let running = &migration.plan;
+        let has_mapping = match catalog.replications.get(&id) {
+            Some(replication) => replication.mapping == *mapping,
+            None => *mapping == Mapping::default(),
+        };
+        let is_same = (&running.application, running.follow) == (&plan.application, plan.follow);
+        (is_same && running.tables == plan.tables && has_mapping).then_some(id)
+    })
+}
+
+/// Returns the entry that applies a repeated request's confirmations to the running migration, if it lacks them.
+fn confirmation(
+    catalog: &Catalog,
+    change: ChangeId,
+    engine: Engine,
+    requested: &ExtendedMigrationRequest,
+) -> Option<Body> {
+    let (replication, Engine::Journal { history }) = (catalog.replications.get(&change)?, engine) else {
+        return None;
     };
+    let known = (replication.cursor).map_or(replication.options.source_history, |cursor| cursor.history);
+    let overwrite = requested.overwrite && !replication.options.overwrite;
+    let accept_restored_source = requested.accept_restored_source && known != history;
+    (overwrite || accept_restored_source).then_some(Body::Replicate(Replicate::Resynchronize {
+        change,
+        overwrite,
+        accept_restored_source,
+    }))
+}
+
+/// Plans a migration whose rows are sent by a client.
+async fn plan_import(
+    api: &Api,
+    request: Forward,
+    requested: &ExtendedMigrationRequest,
+) -> Result<Written<Planned>, ApiError> {
+    if let Some(option) = journal_option(requested) {
+        return Err(refusal(format!("{option} applies only to a migration from a cluster")));
+    }
+    let table = |spec| MigrationTable {
+        undo: String::new(),
+        ..tables::read_table(&requested.application, spec)
+    };
+    let plan = plan_of(api, requested, requested.tables.iter().map(table).collect());
     api.propose_plan(request, Body::PlanMigration(plan)).await
 }
 
@@ -143,102 +267,4 @@ fn add_implicit_streams(api: &Api, application: &str, streams: &mut Vec<String>)
             streams.push(name);
         }
     }
-}
-
-/// Returns all tables that exist in both clusters. For `documents`, it first creates the missing collections.
-async fn common_tables(
-    api: &Api,
-    context: &RequestContext,
-    source: &Admin,
-    application: &str,
-    tables: &TableList,
-) -> Result<Vec<MigrationTable>, ApiError> {
-    // Creating the first collection may install the application and its internal tables, so read the catalog
-    // afterwards.
-    for table in &tables.tables {
-        require_collection(api, context, source, application, &table.name, &table.name).await?;
-    }
-    let catalog = api.fresh_catalog().await?.1;
-    let local = catalog.active_version(application).map(|version| &version.manifest);
-    let both = tables
-        .tables
-        .iter()
-        .filter(|table| local.is_some_and(|local| local.table(&table.name).is_some()));
-    let both = both.map(|table| MigrationTable {
-        from: table.name.clone(),
-        to: table.name.clone(),
-        program: String::new(),
-        undo: String::new(),
-        command: String::new(),
-    });
-    Ok(both.collect())
-}
-
-async fn read_tables(
-    api: &Api,
-    context: &RequestContext,
-    source: &Admin,
-    requested: &MigrationRequest,
-    tables: &TableList,
-) -> Result<Vec<MigrationTable>, ApiError> {
-    let mut read = Vec::new();
-    for spec in &requested.tables {
-        let from = &spec.from;
-        if tables.tables.iter().all(|table| table.name != *from) {
-            let names: Vec<&str> = tables.tables.iter().map(|table| table.name.as_str()).collect();
-            let detail = format!(
-                "{} has no table {from:?} in the other cluster; its tables are {}; the request had no effect",
-                requested.application,
-                names.join(", ")
-            );
-            return Err(ApiError::new(Code::UnknownTable, detail));
-        }
-        let to = spec.to.as_ref().unwrap_or(from);
-        require_collection(api, context, source, &requested.application, from, to).await?;
-        for program in spec.program.iter().chain(&spec.undo) {
-            programs::require_program(api, program).await?;
-        }
-        read.push(MigrationTable {
-            from: from.clone(),
-            to: to.clone(),
-            program: adapt_program(&requested.application, spec.program.as_ref()),
-            undo: adapt_program(&requested.application, spec.undo.as_ref()),
-            command: spec.command.clone().unwrap_or_default(),
-        });
-    }
-    Ok(read)
-}
-
-/// Adapts a user's program to the application's row format.
-fn adapt_program(application: &str, program: Option<&String>) -> String {
-    match program {
-        Some(program) if application == collections::APPLICATION => within_document(program),
-        program => program.cloned().unwrap_or_default(),
-    }
-}
-
-/// Wraps a program so that it transforms the document inside a collection's row. Files are left unchanged, and a
-/// transformed document gets a different ETag.
-fn within_document(program: &str) -> String {
-    format!(
-        ".document as $row | if $row.value then $row else ({{key, document: $row.document}} | ({program}\n)) as $new | \
-         if $new == null then null else $row + {{document: $new, etag: ($row.etag + \"x\")}} end end"
-    )
-}
-
-/// Creates a collection that is missing in this cluster, with its rules from the source cluster.
-async fn require_collection(
-    api: &Api,
-    context: &RequestContext,
-    source: &Admin,
-    application: &str,
-    from: &str,
-    to: &str,
-) -> Result<(), ApiError> {
-    if application != collections::APPLICATION || collections::is_internal_table(from) {
-        return Ok(());
-    }
-    let path = format!("/v1/collections/{}", client::escape(from));
-    let collection: Collection = source.http().get_json(&path).await.map_err(remote_error)?;
-    collections::service::require_with(api, context, to, &collection.rules).await
 }
