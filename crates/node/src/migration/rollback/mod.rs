@@ -1,15 +1,20 @@
 //! After a takeover, replicates the successor's rows and events back to this cluster, so that the takeover can be
 //! reverted.
 
+mod reverse;
+mod transform;
+
 use std::sync::Arc;
 
 use client::Admin;
-use client::wire::{MigrationRecord, Stage, TakeoverRecord};
-use machine::{
-    Body, Catalog, ChangeId, Commands, Decision, Fence, Index, MigrationTable, PlanMigration, Serving, Subject,
-};
+use client::wire::{MigrationRecord, Stage, TOPICS_APPLICATION, TakeoverRecord};
+use futures::future::join_all;
+use machine::migration::model::replication::Replicate;
+use machine::{Body, Catalog, ChangeId, Commands, Decision, Fence, Index, PlanMigration, Serving, Subject, TRANSFORM};
 use tracing::{info, warn};
 
+use self::reverse::Reversal;
+use self::transform::Installer;
 use super::Error;
 use super::remote::{RemoteClusters, require_current};
 use crate::background::StateWatch;
@@ -17,6 +22,7 @@ use crate::limits::TAKEOVER_PAUSE;
 
 pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<dyn Commands>) {
     let (mut logged, mut done) = (String::new(), None);
+    let mut installer = Installer::default();
     while watch.changed().await {
         let catalog = watch.catalog();
         let Serving::HandedOver { fence, index } = &catalog.cluster.service.serving else {
@@ -36,8 +42,8 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             done = Some(*index);
             continue;
         }
-        match plan(&clusters, &*commands, &catalog, fence, *index).await {
-            Ok(()) => done = Some(*index),
+        match plan(&clusters, &*commands, &mut installer, &catalog, fence, *index).await {
+            Ok(()) => (done, installer) = (Some(*index), Installer::default()),
             Err(error) => {
                 let reason = error.to_string();
                 if reason != logged {
@@ -60,7 +66,8 @@ fn is_planned(catalog: &Catalog, fence: &Fence, handed_over: Index, plan: &PlanM
     since.any(|(_, change)| match &change.subject {
         Subject::Migration(back) => {
             let back = &back.plan;
-            back.cluster == fence.to && back.application == plan.application && back.tables == plan.tables
+            let has_same_tables = back.tables == plan.tables || back.tables.iter().any(|it| plan.tables.contains(it));
+            back.cluster == fence.to && back.application == plan.application && has_same_tables
         }
         _ => false,
     })
@@ -104,67 +111,86 @@ impl Switch {
 async fn plan(
     clusters: &RemoteClusters,
     commands: &dyn Commands,
+    installer: &mut Installer,
     catalog: &Catalog,
     fence: &Fence,
     handed_over: Index,
 ) -> Result<(), Error> {
     let successor = clusters.connect(&fence.addresses).await?;
-    let Some(Switch {
-        takeover,
-        opened,
-        migrations,
-    }) = Switch::fetch(&successor, fence.change).await?
-    else {
+    let Some(switch) = Switch::fetch(&successor, fence.change).await? else {
         return Ok(());
     };
-    let own = catalog.cluster.id.name();
-    // The migrations that ran up to the fence ended when the successor began to serve.
-    let completed = |record: &&MigrationRecord| record.cluster == own && record.follow && record.ended == Some(opened);
-    let completed = migrations.iter().filter(completed);
-    for record in completed {
-        let mut tables: Vec<MigrationTable> = record.tables.iter().filter_map(reverse_table).collect();
-        // The reverse migration does not cover the whole application if data was left behind or a transform cannot be
-        // undone. Such data must not be treated as new in the successor.
-        let whole = record.whole && tables.len() == record.tables.len() && takeover.left_behind.is_empty();
-        // A table that was dropped here during the migration would invalidate the whole plan.
-        if let Some(active) = catalog.active_version(&record.application) {
-            tables.retain(|table| active.manifest.table(&table.to).is_some());
-        }
-        let plan = PlanMigration {
-            application: record.application.clone(),
-            from: fence.addresses.clone(),
-            cluster: fence.to,
-            tables,
-            streams: record.streams.iter().map(|stream| stream.name.clone()).collect(),
-            since: Some(Index(opened)),
-            follow: true,
-            whole,
-            rate: record.rows_per_second,
-            deadline: None,
-        };
-        if is_planned(catalog, fence, handed_over, &plan) {
-            continue;
-        }
-        match commands.propose(Body::PlanMigration(plan)).await? {
-            Decision::Refused { reason, .. } => {
-                warn!(reason, "cannot set up reverse replication for {}", record.application)
-            }
-            _ => info!("replicating {} back from the successor cluster", record.application),
-        }
+    let mut reversals = reverse_all(&successor, catalog, fence, &switch).await?;
+    reversals.retain(|reversal| !is_planned(catalog, fence, handed_over, &reversal.plan));
+    let waiting = reversals.iter().filter(|reversal| reversal.needs_transform());
+    let waiting: Vec<String> = waiting.map(|reversal| reversal.plan.application.clone()).collect();
+    let is_installing = !waiting.is_empty() && installer.is_pending(commands, catalog).await?;
+    reversals.retain(|reversal| !is_installing || !waiting.contains(&reversal.plan.application));
+    let history = if reversals.iter().any(|reversal| reversal.verified.is_some()) {
+        successor.journals().await?.history
+    } else {
+        0
+    };
+    // A revert may be waiting, so the plans are proposed together. Those of whole applications come last, because a
+    // takeover adds every table that they lack to a new migration.
+    reversals.sort_by_key(|reversal| reversal.plan.whole);
+    let proposals = reversals
+        .into_iter()
+        .map(|reversal| propose(commands, reversal, history));
+    join_all(proposals).await.into_iter().collect::<Result<(), Error>>()?;
+    if is_installing {
+        return Err(Error::Blocked(format!(
+            "the application {TRANSFORM} is being installed"
+        )));
     }
     Ok(())
 }
 
-/// Returns the reverse mapping of a table, or `None` if its transform cannot be undone.
-fn reverse_table(table: &client::wire::MigrationTableRecord) -> Option<MigrationTable> {
-    let is_undone = table.program.is_some() == table.undo.is_some();
-    (is_undone && table.command.is_none()).then(|| MigrationTable {
-        from: table.to.clone(),
-        to: table.from.clone(),
-        program: table.undo.clone().unwrap_or_default(),
-        undo: table.program.clone().unwrap_or_default(),
-        command: String::new(),
-    })
+/// Reverses the migrations that ran up to the fence, and logs those that cannot be reversed.
+async fn reverse_all(
+    successor: &Admin,
+    catalog: &Catalog,
+    fence: &Fence,
+    switch: &Switch,
+) -> Result<Vec<Reversal>, Error> {
+    let own = catalog.cluster.id.name();
+    let mut reversals = Vec::new();
+    for record in &switch.migrations {
+        // The migrations that ran up to the fence ended when the successor began to serve.
+        let is_completed = record.cluster == own && record.follow && record.ended == Some(switch.opened);
+        // The task that copies topics plans their reverse migration itself.
+        if !is_completed || record.application == TOPICS_APPLICATION {
+            continue;
+        }
+        let forward = successor.migration(record.id).await?;
+        require_current(forward.index, switch.opened)?;
+        match Reversal::of(catalog, fence, switch, &forward) {
+            Ok(reversal) => reversals.push(reversal),
+            Err(reason) => warn!(reason, "cannot set up reverse replication for {}", record.application),
+        }
+    }
+    Ok(reversals)
+}
+
+/// Proposes a reverse migration, and logs the result. `history` is the successor's.
+async fn propose(commands: &dyn Commands, reversal: Reversal, history: u64) -> Result<(), Error> {
+    let plan = reversal.plan;
+    let application = plan.application.clone();
+    for reason in reversal.omitted {
+        warn!(reason, "a table of {application} is not replicated back");
+    }
+    let body = match reversal.verified {
+        None => Body::PlanMigration(plan),
+        Some((mut options, mapping)) => {
+            options.source_history = history;
+            Body::Replicate(Replicate::Plan { plan, options, mapping })
+        }
+    };
+    match commands.propose(body).await? {
+        Decision::Refused { reason, .. } => warn!(reason, "cannot set up reverse replication for {application}"),
+        _ => info!("replicating {application} back from the successor cluster"),
+    }
+    Ok(())
 }
 
 #[cfg(test)]
