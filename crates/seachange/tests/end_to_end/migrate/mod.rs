@@ -1,5 +1,8 @@
 //! Migrating rows from another running cluster.
 
+mod releases;
+mod reruns;
+
 use client::{Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
@@ -99,19 +102,20 @@ async fn transform_failure_blocks_later_rows() {
     assert_mentions(&stuck, &["seachange migrate resume", "--skip"]);
     let migration = migrations(&target).pop().unwrap();
     let table = &migration["tables"][0];
-    assert_eq!(
-        (&table["written"], &table["left_out"]),
-        (&json!(2), &json!(1)),
-        "{table}"
-    );
     let reason = table["stuck"].as_str().unwrap();
     assert!(reason.contains("r0003") && reason.contains("no room"), "{reason}");
     let id = migration["id"].to_string();
+    // The retry fails in the same way, and the command waits for that result.
+    let retried = target.run_json(&["migrate", "resume", &id]);
+    retried.error(1, "failed");
+    assert_eq!(retried.json()["tables"][0]["stuck"], table["stuck"]);
     target.ok(&["migrate", "resume", &id, "--skip"]);
     // The change ends once all rows have been copied.
     while migrations(&target)[0]["stage"] != "finalized" {
         assert_eq!(migrations(&target)[0]["tables"][0]["stuck"], Value::Null);
     }
+    let counts = &migrations(&target)[0]["sources"][0];
+    assert_eq!([&counts["filtered"], &counts["skipped"]], [1, 1], "{counts}");
     let rows = target.ok(&["scan", "resources", "resources"]);
     let keys: Vec<&str> = rows.lines().filter_map(|row| row.split('\t').next()).collect();
     assert_eq!(keys, ["r0000", "r0002", "r0004"]);
@@ -212,15 +216,7 @@ async fn migration_creates_collections_in_target() {
     target.ok(&[&start[..], &["--transform", ".document | .title += \" II\" # more"]].concat());
     let found = target.ok(&["scan", "documents", "books", "--index", "title", "--equals", "Dune II"]);
     assert!(found.starts_with("dune\t"), "{found}");
-    let compared = target.fails(
-        1,
-        &[
-            "migrate",
-            "compare",
-            &migrations(&target).last().unwrap()["id"].to_string(),
-        ],
-    );
-    assert_mentions(&compared, &["`seachange get`"]);
+    assert_eq!(migrations(&target).last().unwrap()["verdict"]["state"], "equal");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,210 @@
+//! `seachange migrate pause`, `resume` and `stop`, and waiting for a migration.
+
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{
+    HandoverRequest, HandoverStepName, MigrationDetails, MigrationEngine, MigrationStep, MigrationTableRecord,
+    MigrationVerdictState, ResynchronizeRequest, Stage,
+};
+use environment::{Environment, timeout};
+
+use super::remote::{Remote, is_rejected};
+use super::{BothArguments, OneArguments, POLL_INTERVAL, ResumeArguments, show};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::output::{self, Progress};
+
+/// The maximum wait for the result of retrying a blocked migration.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+/// The maximum wait for the source cluster to acknowledge that a migration has stopped. That cluster may be gone.
+const NOTIFY_TIME_MAX: Duration = Duration::from_secs(3);
+
+pub(super) async fn pause(arguments: OneArguments, environment: &Environment) -> anyhow::Result<()> {
+    let admin = arguments.cluster.admin(environment)?.here();
+    let step = MigrationStep {
+        paused: Some(true),
+        ..MigrationStep::default()
+    };
+    admin.control_migration(arguments.id, &step).await?;
+    show::print(&show::fetch(&admin, arguments.id).await?, &arguments.cluster)
+}
+
+pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment) -> anyhow::Result<()> {
+    let (id, cluster) = (arguments.id, &arguments.cluster);
+    let admin = cluster.admin(environment)?.here();
+    let before = admin.migration(id).await?;
+    let rescans = arguments.resync || arguments.overwrite || arguments.accept_restored_source;
+    if rescans {
+        let mut request = ResynchronizeRequest::default();
+        (request.overwrite, request.accept_restored_source) = (arguments.overwrite, arguments.accept_restored_source);
+        admin.resynchronize_migration(id, &request).await?;
+    }
+    // A resynchronization retries a blocked row itself, and may have completed the migration by now.
+    if !rescans || before.record.paused || arguments.rows_per_second.is_some() {
+        let step = MigrationStep {
+            paused: Some(false),
+            rows_per_second: arguments.rows_per_second,
+            skip: arguments.skip,
+        };
+        admin.control_migration(id, &step).await?;
+    }
+    let was_stuck = show::is_stuck(&before);
+    let has_result = |now: &MigrationDetails| {
+        let is_blocked = now.record.trouble.is_some();
+        let has_progress = !is_blocked && (!was_stuck || has_passed_stuck_rows(&before, now));
+        has_progress || show::is_stuck(now) || now.record.stage.is_final() || now.record.paused
+    };
+    let deadline = environment.clock.now() + RETRY_TIME_MAX;
+    let mut details = show::fetch(&admin, id).await?;
+    while (was_stuck || rescans) && !has_result(&details) && environment.clock.now() < deadline {
+        environment.sleep(POLL_INTERVAL / 4).await;
+        details = show::fetch(&admin, id).await?;
+    }
+    if rescans {
+        details = wait_for_copy(&admin, id, cluster, environment).await?;
+    } else if was_stuck && !has_result(&details) && details.record.trouble.is_none() && !cluster.json {
+        return output::line(format!(
+            "migration {id} is retrying the row: see `seachange migrate show {id}`"
+        ));
+    }
+    show::print(&details, cluster)?;
+    if was_stuck || rescans {
+        check_outcome(&details)?;
+    }
+    Ok(())
+}
+
+/// Returns whether every table that was blocked by a row has made progress since then.
+fn has_passed_stuck_rows(before: &MigrationDetails, now: &MigrationDetails) -> bool {
+    let progress = |table: &MigrationTableRecord| (table.read, table.reached);
+    let mut tables = before.record.tables.iter().zip(&now.record.tables);
+    tables.all(|(before, now)| before.stuck.is_none() || progress(before) != progress(now))
+}
+
+pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment: &Environment) -> anyhow::Result<()> {
+    let (id, cluster) = (arguments.id, &arguments.cluster);
+    let admin = cluster.admin(environment)?.here();
+    let details = show::fetch(&admin, id).await?;
+    // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
+    if details.record.stage != Stage::Aborted {
+        admin.abort(id, None).await?;
+    }
+    notify_source(&admin, &details, remote, environment).await?;
+    show::print(&show::fetch(&admin, id).await?, cluster)
+}
+
+/// Tells the source cluster that it no longer has to record changes for this cluster, or to expect a takeover by it,
+/// unless other migrations still need that. Only warns if the source cannot be notified.
+pub(super) async fn notify_source(
+    admin: &Admin,
+    stopped: &MigrationDetails,
+    remote: &Remote,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let record = &stopped.record;
+    if record.from.is_empty() {
+        return Ok(());
+    }
+    let mut running = admin.migrations().await?.migrations;
+    running.retain(|one| one.cluster == record.cluster && !one.stage.is_final());
+    let served = admin.handover().await?;
+    let withdraws = running.iter().all(|one| !one.follow) && !served.predecessors.contains(&record.cluster);
+    let removes_reader =
+        stopped.engine == MigrationEngine::Journal && running.iter().all(|one| one.application != record.application);
+    let withdrawal = HandoverRequest {
+        cluster: record.cluster.clone(),
+        to: served.cluster.clone(),
+        change: 0,
+        step: HandoverStepName::Announce,
+        fence: None,
+        addresses: Vec::new(),
+        hold_ms: None,
+    };
+    let source = remote.cluster(admin, &record.cluster, &record.from).await?;
+    let notify = async {
+        if withdraws {
+            source.hand_over(&withdrawal).await?;
+        }
+        if removes_reader {
+            source
+                .remove_journal_reader(&record.application, &served.cluster)
+                .await?;
+        }
+        Ok::<(), client::Error>(())
+    };
+    let id = record.id;
+    match timeout(environment, NOTIFY_TIME_MAX, notify).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) if is_rejected(&error) => output::progress(format!(
+            "warning: the other cluster rejected the request, so it still expects a takeover by this one. Run \
+             `seachange migrate stop {id} --from-token-file FILE` with a token for that cluster."
+        )),
+        Ok(Err(_)) | Err(_) => output::progress(format!(
+            "warning: the other cluster could not be notified, so it may still record changes for this one. If it \
+             returns, run `seachange migrate stop {id}` again."
+        )),
+    }
+    Ok(())
+}
+
+/// Waits until a migration has copied and verified the existing rows, has ended, or needs an operator.
+pub(super) async fn wait_for_copy(
+    admin: &Admin,
+    id: u64,
+    cluster: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<MigrationDetails> {
+    let progress = Progress::new(None, cluster.json);
+    let mut interval = POLL_INTERVAL / 8;
+    loop {
+        let details = show::fetch(admin, id).await?;
+        let record = &details.record;
+        let rows: u64 = record.tables.iter().map(|table| table.read).sum();
+        progress.show(0, || format!("{} rows so far", output::grouped(rows)));
+        let is_verifying = show::verdict(&details) == Some(MigrationVerdictState::Pending) && !record.paused;
+        let is_working = record.stage == Stage::Preparing || (record.stage == Stage::Ready && is_verifying);
+        if !is_working || show::is_stuck(&details) || record.trouble.is_some() {
+            progress.clear();
+            return Ok(details);
+        }
+        environment.sleep(interval).await;
+        interval = POLL_INTERVAL.min(interval * 2);
+    }
+}
+
+/// Returns an error if the migration was stopped, cannot make progress, or differs from its source.
+pub(super) fn check_outcome(details: &MigrationDetails) -> Result<(), CliError> {
+    let id = details.record.id;
+    if details.record.stage == Stage::Aborted {
+        let remedy =
+            "The copied rows are kept. If you start the migration again, it writes only the rows that have changed.";
+        return Err(CliError::failed(
+            "the migration was stopped before all rows were copied",
+            remedy,
+        ));
+    }
+    if show::is_stuck(details) {
+        let mut remedy =
+            format!("Fix the problem and run `seachange migrate resume {id}`, or skip the row with --skip.");
+        if details.options.as_ref().is_some_and(|options| !options.overwrite) {
+            remedy.push_str(" To replace rows that this cluster wrote, resume with --overwrite.");
+        }
+        return Err(CliError::failed(
+            "a row cannot be imported, and blocks the following rows",
+            remedy,
+        ));
+    }
+    if let Some(problem) = &details.record.trouble {
+        let remedy =
+            format!("The migration keeps retrying: see `seachange migrate show {id}`, or cancel it with `stop {id}`.");
+        return Err(CliError::failed(format!("no rows are being copied: {problem}"), remedy));
+    }
+    if show::verdict(details) == Some(MigrationVerdictState::Different) {
+        let remedy = format!(
+            "`seachange migrate compare {id}` shows the differences, and `resume {id} --resync` copies the rows again."
+        );
+        return Err(CliError::failed("the copy differs from the source", remedy));
+    }
+    Ok(())
+}

@@ -1,0 +1,158 @@
+//! `seachange migrate show`, and the description of a migration that the other subcommands print.
+
+use client::Admin;
+use client::wire::{Code, MigrationDetails, MigrationTableRecord, MigrationVerdictState, Stage};
+
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Prints one migration, or all of them.
+pub(super) async fn run(admin: &Admin, id: Option<u64>, cluster: &ClusterFlags) -> anyhow::Result<()> {
+    if let Some(id) = id {
+        return print(&fetch(admin, id).await?, cluster);
+    }
+    let all = admin.migrations().await?.migrations;
+    if all.is_empty() && !cluster.json {
+        return output::line("There are no migrations.");
+    }
+    for record in all {
+        match admin.migration(record.id).await {
+            Ok(details) => print(&details, cluster)?,
+            // The record has been discarded since it was listed.
+            Err(error) if error.code() == Code::UnknownChange => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn fetch(admin: &Admin, id: u64) -> anyhow::Result<MigrationDetails> {
+    admin.migration(id).await.map_err(|error| match error.code() {
+        Code::UnknownChange => {
+            let remedy = "`seachange migrate show` lists them.";
+            CliError::failed(format!("there is no migration {id}"), remedy).into()
+        }
+        _ => error.into(),
+    })
+}
+
+pub(super) fn is_stuck(details: &MigrationDetails) -> bool {
+    details.record.tables.iter().any(|table| table.stuck.is_some())
+}
+
+/// Returns the result of the verification, or `None` for a migration that is not verified.
+pub(super) fn verdict(details: &MigrationDetails) -> Option<MigrationVerdictState> {
+    details.verdict.as_ref().map(|verdict| verdict.state)
+}
+
+pub(super) fn print(details: &MigrationDetails, cluster: &ClusterFlags) -> anyhow::Result<()> {
+    if cluster.json {
+        return output::json(details);
+    }
+    lines(details).iter().try_for_each(output::line)
+}
+
+fn state(details: &MigrationDetails) -> &'static str {
+    let record = &details.record;
+    match record.stage {
+        Stage::Preparing | Stage::Ready if is_stuck(details) => "BLOCKED by a row that cannot be imported",
+        Stage::Preparing if record.paused => "paused",
+        Stage::Preparing => "copying",
+        Stage::Ready if record.paused => "paused; changes are pending at the source",
+        Stage::Ready if record.trouble.is_some() => "BLOCKED; changes are pending at the source",
+        Stage::Ready => match verdict(details) {
+            Some(MigrationVerdictState::Pending) => "following changes; comparing with the source",
+            Some(MigrationVerdictState::Different) => "following changes; DIFFERS from the source",
+            _ => "all rows are copied; following changes",
+        },
+        Stage::Finalized => "done",
+        Stage::Aborted => "stopped",
+        Stage::Switched | Stage::Reverted => record.stage.name(),
+    }
+}
+
+fn lines(details: &MigrationDetails) -> Vec<String> {
+    let record = &details.record;
+    let from = if record.from.is_empty() {
+        "uploaded rows".to_owned()
+    } else {
+        format!("cluster {} ({})", record.cluster, record.from.join(", "))
+    };
+    let (id, application) = (record.id, &record.application);
+    let mut lines = vec![format!("migration {id}: {application} from {from}, {}", state(details))];
+    lines.extend(
+        record
+            .trouble
+            .iter()
+            .map(|text| format!("  {}", output::one_line(text))),
+    );
+    for (position, table) in record.tables.iter().enumerate() {
+        lines.push(describe_table(details, position, table));
+        let stuck = table.stuck.iter().map(|reason| output::one_line(reason));
+        lines.extend(stuck.map(|reason| format!("    blocked by a row that cannot be imported: {reason}")));
+    }
+    for stream in &record.streams {
+        lines.push(format!("  {}: {} events", stream.name, output::grouped(stream.taken)));
+    }
+    // A move that takes fields out of a table implies another one for the remaining fields.
+    for one in details.mapping.moves.iter().filter(|one| one.from != one.to) {
+        lines.push(format!("  moves rows from {} to {}", one.from, one.to));
+    }
+    for target in details.targets.iter().filter(|target| target.target_only > 0) {
+        let (table, count) = (&target.table, output::grouped(target.target_only));
+        lines.push(format!(
+            "  rows of {table} that exist only in this cluster, and are left alone: {count}"
+        ));
+    }
+    if details.resynchronizations > 0 {
+        lines.push(format!("  resynchronizations: {}", details.resynchronizations));
+    }
+    lines.extend(describe_verdict(details));
+    lines
+}
+
+fn describe_table(details: &MigrationDetails, position: usize, table: &MigrationTableRecord) -> String {
+    let name = match table.to.as_str() {
+        "" => format!("{} (for lookups)", table.from),
+        to if to == table.from => to.to_owned(),
+        to => format!("{} to {to}", table.from),
+    };
+    let mut counts = vec![("written", table.written), ("deleted", table.deleted)];
+    match details.sources.get(position) {
+        Some(source) => counts.extend([
+            ("transformed", source.transformed),
+            ("filtered", source.filtered),
+            ("skipped", source.skipped),
+            ("retried", source.retried),
+        ]),
+        None => counts.push(("skipped", table.left_out)),
+    }
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
+    let counts: String = counts
+        .map(|(what, count)| format!(", {} {what}", output::grouped(*count)))
+        .collect();
+    // Uploaded rows have no source index.
+    let reached = table.reached.filter(|reached| *reached > 0);
+    let reached = reached.map(|index| format!(", as of source entry {index}"));
+    let read = output::grouped(table.read);
+    format!("  {name}: {read} read{counts}{}", reached.unwrap_or_default())
+}
+
+fn describe_verdict(details: &MigrationDetails) -> Option<String> {
+    let record = &details.record;
+    let Some(verdict) = &details.verdict else {
+        let has_source_rows = !record.from.is_empty() && !record.tables.is_empty();
+        return has_source_rows.then(|| "  not verified: a cluster was below level 3 when it started".to_owned());
+    };
+    let index = verdict.index.unwrap_or_default();
+    Some(match verdict.state {
+        MigrationVerdictState::Equal => format!("  verified: the digests match as of source entry {index}"),
+        MigrationVerdictState::Different => {
+            let tables = verdict.tables.join(", ");
+            format!("  the digests DIFFER as of source entry {index}: {tables}")
+        }
+        _ if record.stage.is_final() => "  not verified".to_owned(),
+        _ => "  not verified yet".to_owned(),
+    })
+}

@@ -1,0 +1,153 @@
+//! `seachange migrate start`: plans a migration, and waits for its initial copy.
+
+use client::Admin;
+use client::wire::{ExtendedMigrationRequest, MappingSpec, MigrationRequest, MigrationTableSpec, Stage};
+use environment::Environment;
+use machine::DOCUMENTS;
+
+use super::remote::Remote;
+use super::source::{self, Source};
+use super::{StartArguments, control, estimate, show};
+use crate::cli::connection::bare_address;
+use crate::cli::exit::CliError;
+use crate::commands::apps::package::install_transform;
+
+impl StartArguments {
+    pub(super) fn time_limit_ms(&self) -> Option<u64> {
+        self.time_limit.map(|seconds| seconds.saturating_mul(1000))
+    }
+
+    /// Returns the name of a flag that is set, and applies only to the rows of another cluster.
+    fn cluster_flag(&self, mapping: &MappingSpec) -> Option<&'static str> {
+        let flags = [
+            (self.estimate, "--estimate"),
+            (self.remote.from_token_file.is_some(), "--from-token-file"),
+            (self.topics.enabled, "--topics"),
+            (!mapping.is_empty(), "--filter, --map, --lookup or --history"),
+            (self.concurrency.is_some(), "--concurrency"),
+            (self.page_size.is_some(), "--page-size"),
+            (self.overwrite, "--overwrite"),
+            (self.accept_restored_source, "--accept-restored-source"),
+        ];
+        flags.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
+    }
+
+    /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
+    fn check_flags(&self, source: Option<&Source>, mapping: &MappingSpec) -> Result<(), CliError> {
+        self.import.check(source)?;
+        if source.is_some() && self.transform.is_some() && self.tables.is_empty() {
+            let what = "--transform requires --table if --from names a file or etcd";
+            return Err(CliError::usage(what, "Specify the table."));
+        }
+        if self.app.is_empty() && (self.transform.is_some() || !self.tables.is_empty() || !mapping.is_empty()) {
+            let what = "tables, transforms, filters and maps apply only to an application";
+            return Err(CliError::usage(what, "Specify it with --app."));
+        }
+        if self.estimate && self.topics.enabled {
+            return Err(CliError::usage(
+                "--estimate does not count Kafka records",
+                "Omit --topics.",
+            ));
+        }
+        let (flag, kind) = match self.cluster_flag(mapping) {
+            Some(flag) if source.is_some() => (flag, "a cluster"),
+            _ if self.etcd.are_set() && !matches!(source, Some(Source::Etcd { .. })) => {
+                ("--etcd-ca or --etcd-certificate", "etcd")
+            }
+            _ => return Ok(()),
+        };
+        let what = format!("{flag} applies only if --from names {kind}");
+        Err(CliError::usage(what, "Omit the flag."))
+    }
+
+    pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?.here();
+        let source = Source::of(&self.from);
+        let mapping = self.mapping.spec().map_err(|what| CliError::usage(what, ""))?;
+        self.check_flags(source.as_ref(), &mapping)?;
+        if self.estimate {
+            let source_cluster = remote.estimated_cluster(&self.cluster.at, &self.from).await?;
+            return estimate::run(&source_cluster, &self).await;
+        }
+        if let Some(name) = self.from.iter().find(|one| source.is_none() && !one.contains(':')) {
+            let remedy = "Specify another cluster as HOST:PORT, and etcd as etcd://HOST:PORT/PREFIX.";
+            return Err(CliError::failed(format!("there is no file {name}"), remedy).into());
+        }
+        // Earlier versions of documents are selected and renamed with jq programs.
+        let copies_history =
+            mapping.history || (self.app == DOCUMENTS && self.tables.iter().any(|name| name == "history"));
+        if self.transform.is_some() || mapping.has_programs() || copies_history {
+            install_transform(&admin).await?;
+        }
+        if (self.reverse_transform.is_some() || mapping.has_reverse_programs()) && source.is_none() {
+            install_transform(&remote.cluster_at(&admin, &self.from).await?).await?;
+        }
+        if let Some(source) = source {
+            source::run(source, &self, &admin, remote).await?;
+            return match admin.migrations().await?.migrations.last() {
+                Some(last) => show::print(&show::fetch(&admin, last.id).await?, &self.cluster),
+                None => Ok(()),
+            };
+        }
+        let mut planned = Vec::new();
+        if !self.app.is_empty() || !self.topics.enabled {
+            planned.push(self.plan(&admin, mapping).await?);
+        }
+        if self.topics.enabled {
+            planned.push(self.topics.plan(&admin, &self).await?);
+        }
+        for id in planned {
+            let details = control::wait_for_copy(&admin, id, &self.cluster, &environment).await?;
+            show::print(&details, &self.cluster)?;
+            if details.record.stage == Stage::Aborted {
+                control::notify_source(&admin, &details, remote, &environment).await?;
+            }
+            control::check_outcome(&details)?;
+        }
+        Ok(())
+    }
+
+    /// Plans the migration of the application, and returns its id.
+    async fn plan(&self, admin: &Admin, mapping: MappingSpec) -> anyhow::Result<u64> {
+        let table = |name: &String| {
+            let (from, to) = name.split_once('=').unwrap_or((name, name));
+            MigrationTableSpec {
+                from: from.to_owned(),
+                to: Some(to.to_owned()),
+                program: self.transform.clone(),
+                undo: self.reverse_transform.clone(),
+                command: self.as_command.clone(),
+            }
+        };
+        let released = MigrationRequest {
+            from: self.from.iter().map(|one| bare_address(one)).collect(),
+            application: self.app.clone(),
+            tables: self.tables.iter().map(table).collect(),
+            follow: self.follow,
+            events: self.no_events.then_some(false),
+            rows_per_second: self.rows_per_second,
+            within_ms: self.time_limit_ms(),
+        };
+        let mut request = ExtendedMigrationRequest::from(released.clone());
+        if self.tables.is_empty() {
+            request.program.clone_from(&self.transform);
+            request.undo.clone_from(&self.reverse_transform);
+        }
+        request.mapping = mapping;
+        (request.concurrency, request.page_size) = (self.concurrency, self.page_size);
+        (request.overwrite, request.accept_restored_source) = (self.overwrite, self.accept_restored_source);
+        match admin.plan_extended_migration(&request).await {
+            Ok(planned) => Ok(planned.change),
+            Err(error) if request != released.into() && is_unknown_field(&error) => {
+                let what = "the cluster in --at runs a release that does not support one of these flags";
+                let remedy = "Upgrade it to release 0.3.0, or use only the flags that its release has.";
+                Err(CliError::failed(what, remedy).with_code(error.code().name()).into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+fn is_unknown_field(error: &client::Error) -> bool {
+    error.code() == client::wire::Code::Malformed && error.to_string().contains("unknown field")
+}
