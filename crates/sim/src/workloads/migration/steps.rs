@@ -305,9 +305,17 @@ impl<'c> Operator<'c> {
         let partial = self.restart(&request).await;
         self.excused.insert((1 - self.serving, partial));
         self.wait_until_following().await?;
+        // The changed row must be the only reason to reject the switch.
+        let switch = self.switch_request();
+        loop {
+            match context.retry(|| target.dry_run_takeover(&switch)).await {
+                dry_run if dry_run.ready => break,
+                dry_run => self.wait(format!("{dry_run:?}")).await,
+            }
+        }
         context.retry(|| target.http().send(&divergent)).await;
         context.environment.sleep(PAUSE).await;
-        if let Ok(planned) = self.take_over().await {
+        if let Ok(planned) = target.take_over(&switch).await {
             context.environment.sleep(DOOMED_SWITCH).await;
             target.abort(planned.change, None).await.ok();
         }
@@ -326,14 +334,13 @@ impl<'c> Operator<'c> {
         self.clusters.context.pick(&[None, Some(1000)])
     }
 
-    /// Requests a switch that accepts no loss.
-    async fn take_over(&self) -> Result<Planned, Error> {
-        let request = TakeoverRequest {
+    /// Returns the request for a switch that accepts no loss.
+    fn switch_request(&self) -> TakeoverRequest {
+        TakeoverRequest {
             from: self.clusters.addresses(self.serving),
             hold_ms: self.draw_hold_ms(),
             ..TakeoverRequest::default()
-        };
-        self.target().take_over(&request).await
+        }
     }
 
     /// Returns the id of the takeover through which the source serves, unless it is finalized.
@@ -345,7 +352,7 @@ impl<'c> Operator<'c> {
     /// Makes one attempt to switch or to revert, and waits for its end. Returns a description of the outcome.
     async fn attempt(&self, step: Step) -> anyhow::Result<String> {
         if step == Step::Switch {
-            let id = self.take_over().await?.change;
+            let id = self.target().take_over(&self.switch_request()).await?.change;
             loop {
                 let takeovers = self.target().takeovers().await?.takeovers;
                 match takeovers.into_iter().find(|takeover| takeover.id == id) {
