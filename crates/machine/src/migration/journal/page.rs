@@ -11,8 +11,8 @@ use crate::command::context::expiry::has_holds;
 use crate::command::context::{CommandContext, Tables};
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
-    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowsDigest, SourceChange,
-    SourcePage, SourceRow, SourceTable, journal_of,
+    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowsDigest,
+    SourceChange, SourcePage, SourceRow, SourceTable, journal_of,
 };
 use crate::state::machine::Machine;
 use crate::tables::model::timers::holds::Scope;
@@ -23,6 +23,9 @@ use crate::{
 
 /// An upper bound for the encoded size of a row or a change, excluding its key and documents.
 const ROW_OVERHEAD_BYTES: usize = 96;
+
+/// The maximum size of a page's changes. The rest of the reader's log entry is for the request and the table states.
+const CHANGES_BYTES_MAX: usize = limits::ENTRY_BYTES_MAX - (512 << 10);
 
 /// A page whose tables have been read, and whose changes are still to be read from the journal's stream.
 #[derive(Debug)]
@@ -130,7 +133,8 @@ impl Machine {
         // While expiry times are being recomputed, the stored ones are not final, so no digest may confirm them.
         let is_settled = !has_holds(&self.catalog, application) || Scope::Files.load(state)?.is_none();
         let mut budget = ScanBudget {
-            rows: usize::try_from(request.rows_max).map_or(limits::SCAN_ROWS_MAX, |rows| rows.min(limits::SCAN_ROWS_MAX)),
+            rows: usize::try_from(request.rows_max)
+                .map_or(limits::SCAN_ROWS_MAX, |rows| rows.min(limits::SCAN_ROWS_MAX)),
             bytes: limits::SOURCE_PAGE_BYTES,
         };
         let mut scans = request.tables.iter().filter(|table| table.scan_after.is_some()).count();
@@ -142,8 +146,10 @@ impl Machine {
             };
             let since = self.tracking.digests.get(&id).map_or(Index(0), |tracked| tracked.since);
             let at_switch = at_switch.filter(|(switched, _)| since <= *switched);
+            let shape = spec.shape.min(wanted.shape_max.unwrap_or(spec.shape));
             let mut table = SourceTable {
                 since,
+                shape,
                 digest: self.table_digest(id).filter(|_| is_settled),
                 digest_at_switch: at_switch.and_then(|(_, digests)| digests.get(&wanted.name).copied()),
                 rows: Vec::new(),
@@ -153,7 +159,8 @@ impl Machine {
             if let (Some(after), PageStatus::Continuous) = (&wanted.scan_after, pending.page.status) {
                 // Each scan gets an equal part of what the earlier ones have left.
                 let (rows, bytes) = (budget.rows.div_ceil(scans), budget.bytes.div_ceil(scans));
-                let (images, is_scanned) = self.scan_images(state, application, id, after, &mut ScanBudget { rows, bytes })?;
+                let (images, is_scanned) =
+                    self.scan_images(state, application, id, after, &mut ScanBudget { rows, bytes })?;
                 let used = images.iter().map(|(key, image)| key.len() + image.document.len());
                 budget.bytes = budget.bytes.saturating_sub(used.sum());
                 budget.rows -= images.len();
@@ -162,8 +169,14 @@ impl Machine {
                 scanned = images;
             }
             pending.page.tables.push(Some(table));
-            let (name, shape) = (wanted.name.clone(), spec.shape.min(wanted.shape_max.unwrap_or(spec.shape)));
-            pending.tables.push(PageTable { id, position, name, shape, scanned });
+            let name = wanted.name.clone();
+            pending.tables.push(PageTable {
+                id,
+                position,
+                name,
+                shape,
+                scanned,
+            });
         }
         Ok(())
     }
@@ -181,7 +194,11 @@ impl PendingPage {
     ///
     /// # Errors
     /// Fails if an event cannot be decoded, or if the code that converts a shape is not available yet.
-    pub fn finish(mut self, events: Option<&[Event]>, converter: &mut dyn Applications) -> Result<SourcePage, ReadError> {
+    pub fn finish(
+        mut self,
+        events: Option<&[Event]>,
+        converter: &mut dyn Applications,
+    ) -> Result<SourcePage, ReadError> {
         let catalog = self.catalog.clone();
         let Some(tables) = Tables::of(&catalog, &self.application) else {
             return Err(catalog.inactive_read_error(&self.application));
@@ -222,6 +239,13 @@ impl PendingPage {
                 };
                 let (before, after) = (send(&record.before)?, send(&record.after)?);
                 *bytes += key.len() + ROW_OVERHEAD_BYTES;
+                // This requires a large row of a table that is requested several times. A scan sends its copies
+                // separately.
+                if *bytes > CHANGES_BYTES_MAX {
+                    (page.changes, page.partial_entry) = (Vec::new(), None);
+                    (page.status, page.next.offset) = (PageStatus::Gap, self.end);
+                    return Ok(());
+                }
                 page.changes.push(SourceChange {
                     index: record.index,
                     table: table.position as u64,

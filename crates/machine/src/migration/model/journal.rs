@@ -296,8 +296,8 @@ record!(SourcePage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageStatus {
     Continuous,
-    /// Changes after the requested position are no longer available. The page has no changes or rows, and
-    /// [`SourcePage::next`] is the journal's end.
+    /// Changes after the requested position are no longer available, or do not fit in a log entry. The page has no
+    /// changes or rows, and [`SourcePage::next`] is the journal's end.
     Gap,
     /// The requesting cluster is not a reader of the journal. The page has no changes or rows.
     UnknownReader,
@@ -314,6 +314,8 @@ pub struct SourceTable {
     /// The index after which the source has tracked this table. If it differs from that in an earlier page, the name
     /// refers to other rows, for example after a table migration, and the reader must scan the table again.
     pub since: Index,
+    /// The shape in which rows are sent.
+    pub shape: Shape,
     /// The digest of all stored rows, including expired ones. `None` until its backfill is complete.
     pub digest: Option<RowsDigest>,
     /// The digest at [`JournalPosition::Switch`]. Set only if the page starts there, and the digest is known.
@@ -325,6 +327,7 @@ pub struct SourceTable {
 }
 record!(SourceTable {
     since,
+    shape,
     digest,
     digest_at_switch,
     rows,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::journal::{JournalCursor, PageRequest, RowsDigest, SourcePage};
 use super::mapping::Mapping;
-use crate::{ChangeId, ClusterId, Index, MigrationTable, PlanMigration, TableId, Version, record, variants};
+use crate::{ChangeId, ClusterId, Index, MigrationTable, PlanMigration, Shape, TableId, Version, record, variants};
 
 /// The options of a verified migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -68,6 +68,8 @@ pub struct Replication {
     pub has_retried: bool,
     /// Whether the operator has confirmed that the next page may come from another history of the source.
     pub accepts_history: bool,
+    /// The row that blocked the last page, by table position and key.
+    pub last_stuck: Option<(u64, Bytes)>,
 }
 record!(Replication {
     options,
@@ -86,7 +88,8 @@ record!(Replication {
     last_page,
     has_queue,
     has_retried,
-    accepts_history
+    accepts_history,
+    last_stuck
 });
 
 impl Replication {
@@ -127,6 +130,12 @@ pub struct SourceState {
     pub since: Option<Index>,
     /// The source's digest of the table in the last page.
     pub digest: Option<RowsDigest>,
+    /// The shape in which the source last sent the table.
+    pub shape: Option<Shape>,
+    /// A hash of the programs that decide which rows are copied.
+    pub selection: u64,
+    /// Whether an earlier migration copied rows with another `selection`, and this one has not mapped them all yet.
+    pub has_new_selection: bool,
 }
 record!(SourceState {
     consumed,
@@ -137,7 +146,10 @@ record!(SourceState {
     space,
     scan,
     since,
-    digest
+    digest,
+    shape,
+    selection,
+    has_new_selection
 });
 
 impl SourceState {
@@ -243,6 +255,8 @@ pub struct OriginSpace {
     pub filtered: u64,
     /// See [`SourceState::skipped`].
     pub skipped: u64,
+    /// The [`SourceState::selection`] of the last migration that mapped all rows.
+    pub selection: u64,
     /// See [`TargetState::produced`].
     pub produced: RowsDigest,
 }
@@ -254,6 +268,7 @@ record!(OriginSpace {
     consumed,
     filtered,
     skipped,
+    selection,
     produced
 });
 

@@ -12,11 +12,12 @@ use super::pass::Pass;
 use super::targets::LocalRow;
 use crate::command::context::{CommandContext, Tables};
 use crate::command::run::WriteOrigin;
+use crate::migration::journal::tracker::Tracker;
 use crate::migration::model::journal::SourceRow;
 use crate::migration::model::replication::{SourceState, TargetState};
 use crate::migration::rows::{MIGRATE, violation};
 use crate::state::machine::{Machine, World};
-use crate::{Misuse, RowViolation, StateError, StateRead, Stop, TableProgress};
+use crate::{Misuse, Rehearser, RowViolation, StateError, StateRead, Stop, TableProgress};
 
 /// The work to do for one source row.
 #[derive(Debug, Clone)]
@@ -91,6 +92,8 @@ pub(super) struct Staged {
     /// The operator's skips that the batch has used.
     pub(super) skips: Vec<(u64, Bytes)>,
     pub(super) has_queue: bool,
+    /// See [`Pass::needs_rescan`].
+    pub(super) needs_rescan: bool,
     /// The number of dependents that the batch has mapped again.
     pub(super) remapped: usize,
     /// The payload to send to the application. A row of a table with a command is alone in its batch.
@@ -195,8 +198,7 @@ impl Machine {
         } = batch;
         let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
         if let Some(payload) = &staged.command {
-            let command = &pass.plan.tables[first.position].command;
-            let sent = self.send_payload((index, position), &pass.plan.application, command, payload, world)?;
+            let sent = self.send_command(pass, first.position, payload, world)?;
             sent.map_err(|reason| Fault::stuck(first.position, &first.key, reason))?;
         }
         let author = WriteOrigin {
@@ -206,6 +208,31 @@ impl Machine {
         };
         self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)?;
         Ok(self.commit_staged(pass, staged, world)?)
+    }
+
+    /// Runs a table's command, whose writes count as local ones. The inner error is the reason why it did not succeed.
+    fn send_command(
+        &mut self,
+        pass: &mut Pass<'_>,
+        position: usize,
+        payload: &[u8],
+        world: &mut World<'_>,
+    ) -> Result<Result<(), String>, Stop> {
+        let (plan, catalog) = (pass.plan, self.catalog.clone());
+        let mut tracker = Tracker::new(&mut *world.txn, self.tracking.tables.clone(), &catalog);
+        let mut tracked = World {
+            txn: &mut tracker,
+            applications: &mut *world.applications,
+            converter: &mut *world.converter,
+            rehearser: world.rehearser.as_deref_mut().map(|it| -> &mut dyn Rehearser { it }),
+            level_max: world.level_max,
+        };
+        let (at, command) = ((pass.index, pass.batches), &plan.tables[position].command);
+        let sent = self.send_payload(at, &plan.application, command, payload, &mut tracked)?;
+        let changes = tracker.into_changes(&self.catalog)?;
+        let updated = self.account_for_rows(&pass.state, pass.origin, &changes, world.txn)?;
+        pass.state.targets.extend(updated);
+        Ok(sent)
     }
 
     fn commit_staged(&mut self, pass: &mut Pass<'_>, staged: Staged, world: &mut World<'_>) -> Result<(), StateError> {
@@ -230,6 +257,7 @@ impl Machine {
             pass.state.skips.remove(skip);
         }
         pass.state.has_queue |= staged.has_queue;
+        pass.needs_rescan |= staged.needs_rescan;
         pass.budget = pass.budget.saturating_sub(staged.remapped);
         pass.batches += 1;
         Ok(())

@@ -70,7 +70,8 @@ pub(super) enum Status {
     Pending,
     Copied,
     Filtered,
-    /// An operator skipped the row. It is retried when it changes, or when the rules no longer have this hash.
+    /// An operator skipped the row. It is retried when it changes, or when the rules no longer have this hash. In a
+    /// reverse migration, `rules` is the index of the switch instead.
     Skipped {
         rules: u64,
     },
@@ -109,11 +110,14 @@ pub(super) struct TargetRecord {
     pub(super) owners: Vec<Owner>,
     /// See `PatchedRow::lacks_main_part`.
     pub(super) lacks_main_part: bool,
+    /// Whether the row had several parts when it expired. Only a scan can restore them.
+    pub(super) has_lost_parts: bool,
 }
 record!(TargetRecord {
     hash,
     owners,
-    lacks_main_part
+    lacks_main_part,
+    has_lost_parts
 });
 
 /// A source row that a local row is derived from.
@@ -138,7 +142,7 @@ impl Record {
             target: Some(TargetRecord {
                 hash: Some(target_hash),
                 owners: vec![Owner { row: row.clone(), slot }],
-                lacks_main_part: false,
+                ..TargetRecord::default()
             }),
             source: Some(SourceRecord {
                 hash: source_hash,

@@ -44,14 +44,27 @@ impl Machine {
             progress: running.migration.tables.clone(),
             budget: limits::MIGRATION_WORK_ROWS_MAX,
             batches: 0,
+            needs_rescan: false,
         };
         self.trail.clear();
         let applied = self.advance(&mut pass, running, request, page, world);
         self.end_commands(world);
+        pass.state.last_stuck = None;
         match applied {
             Ok(()) => {}
-            Err(Fault::Stuck(position, row)) => pass.progress[position].stuck = Some(row),
+            Err(Fault::Stuck(position, row)) => {
+                let stuck = Some((position as u64, row.key.clone()));
+                let is_retry = stuck == running.state.last_stuck && running.state.skips.is_empty();
+                if is_retry && may_be_corrected(&pass, page, position, &row.key) && running.can_rescan_all() {
+                    pass.needs_rescan = true;
+                } else {
+                    (pass.progress[position].stuck, pass.state.last_stuck) = (Some(row), stuck);
+                }
+            }
             Err(Fault::Stop(stop)) => return Err(stop),
+        }
+        if pass.needs_rescan {
+            pass.state.restart(pass.origin.is_reverse);
         }
         self.store_pass(change, pass);
         Ok(Decision::Done { index })
@@ -99,6 +112,9 @@ impl Machine {
         if !pass.state.has_queue {
             self.audit(pass, world)?;
             pass.state.skips.clear();
+            for source in &mut pass.state.sources {
+                source.has_new_selection = false;
+            }
             let has_digests = pass.state.sources.iter().all(|source| source.digest.is_some());
             pass.state.consistent_at = has_digests.then_some(page.index);
         }
@@ -125,8 +141,7 @@ impl Machine {
             let mut count = rest.partition_point(|change| change.index == first.index);
             if let Err(fault) = self.apply_group(pass, &rest[..count], world) {
                 // The source may have corrected the row in a later entry.
-                let has_commands = (0..pass.progress.len()).any(|position| pass.has_command(position));
-                if count == rest.len() || has_commands || matches!(fault, Fault::Stop(_)) {
+                if count == rest.len() || pass.has_commands() || matches!(fault, Fault::Stop(_)) {
                     return Err(fault);
                 }
                 count = rest.len();
@@ -251,6 +266,15 @@ impl Machine {
         }
         catalog.store_replication(change, state);
     }
+}
+
+/// Returns whether the source may have corrected a stuck row in a change that only a scan can reach: one after this
+/// page, or one that cannot be merged with the failed change because the migration sends commands.
+fn may_be_corrected(pass: &Pass<'_>, page: &SourcePage, position: usize, key: &Bytes) -> bool {
+    let is_pending = |change: &&SourceChange| {
+        change.index > pass.state.applied && change.table == position as u64 && change.key == key
+    };
+    !page.is_current || (pass.has_commands() && page.changes.iter().filter(is_pending).count() > 1)
 }
 
 /// Lists the keys that earlier scans and changes have left in the next range of a scan. A reverse migration has no

@@ -22,6 +22,8 @@ pub(super) struct Pass<'p> {
     pub(super) budget: usize,
     /// The number of batches that the entry has applied.
     pub(super) batches: usize,
+    /// Whether all tables must be scanned again after this page.
+    pub(super) needs_rescan: bool,
 }
 
 impl Pass<'_> {
@@ -45,6 +47,10 @@ impl Pass<'_> {
 
     pub(super) fn has_command(&self, position: usize) -> bool {
         !self.plan.tables[position].command.is_empty()
+    }
+
+    pub(super) fn has_commands(&self) -> bool {
+        self.plan.tables.iter().any(|spec| !spec.command.is_empty())
     }
 
     pub(super) fn source_id(&self, position: usize, key: &Bytes) -> RowId {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
 
+use crate::log::codec::Codec;
 use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::{
     Origin, OriginSpace, Replication, ReplicationOptions, SourceState, TargetState,
@@ -34,6 +36,9 @@ impl Catalog {
             for source in &state.sources {
                 let space = &mut origin.spaces[source.space as usize];
                 (space.consumed, space.filtered, space.skipped) = (source.consumed, source.filtered, source.skipped);
+                if !source.has_new_selection {
+                    space.selection = source.selection;
+                }
             }
             for target in state.targets.values() {
                 origin.spaces[target.space as usize].produced = target.produced;
@@ -152,7 +157,15 @@ fn add_tables(plan: &PlanMigration, origin: &mut Origin, state: &mut Replication
         // Tables that an earlier mapping filled are included, so that its outputs are deleted.
         space.targets.extend(state.mapping.targets_of(table, position));
         targets.extend(space.targets.iter().cloned());
+        let rules = state.mapping.rules(position);
+        let selection = xxh3_64(
+            &[&rules.filter, &rules.map, &table.program]
+                .map(|it| it.to_bytes())
+                .concat(),
+        );
         state.sources.push(SourceState {
+            selection,
+            has_new_selection: space.consumed.rows > 0 && space.selection != selection,
             consumed: space.consumed,
             filtered: space.filtered,
             skipped: space.skipped,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::migration::model::journal::{
     JournalPosition, PageRequest, PageStatus, RequestedTable, RowsDigest, SourcePage, SourceTable,
 };
+use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::{Origin, Replication, ReplicationVerdict};
 use crate::{Catalog, ChangeId, Migration, MigrationTable, MoveProgram, Subject, TableId, Version, limits};
 
@@ -102,6 +103,20 @@ impl Catalog {
     }
 }
 
+impl Mapping {
+    /// Returns whether a user's program or a command receives a table's documents, and so depends on their shape.
+    pub(super) fn reads_documents(&self, spec: &MigrationTable, position: usize) -> bool {
+        let rules = self.rules(position);
+        let programs = [&spec.program, &spec.command, &rules.filter, &rules.map];
+        programs.iter().any(|program| !program.is_empty()) || self.is_looked_up(&spec.from)
+    }
+
+    /// Returns whether a table's rows may be written under other keys.
+    pub(super) fn changes_keys(&self, spec: &MigrationTable, position: usize) -> bool {
+        !self.rules(position).map.is_empty() || self.moves_from(&spec.to).any(|one| one.direction.key.is_some())
+    }
+}
+
 impl Running<'_> {
     /// Returns the id of a table of the active version.
     pub(super) fn table_id(self, name: &str) -> Option<TableId> {
@@ -148,8 +163,7 @@ impl Running<'_> {
             fillers.len() == 1 || fillers.len() == parts.filter(|one| fillers.contains(&one.source)).count()
         };
         self.state.options.mirrors_source
-            && mapping.rules(position).map.is_empty()
-            && mapping.moves_from(&spec.to).all(|one| one.direction.key.is_none())
+            && !mapping.changes_keys(spec, position)
             && mapping.targets_of(spec, position).iter().all(is_separable)
     }
 
@@ -169,6 +183,15 @@ impl Running<'_> {
         self.state.versions.is_some()
             && self.state.versions != self.versions(page)
             && !self.catalog.is_builtin_documents(&self.migration.plan.application)
+    }
+
+    /// Returns whether this cluster has run moves since the last page, in an upgrade or its revert.
+    fn has_moved_rows(self, page: &SourcePage) -> bool {
+        let Some(((_, before), (_, now))) = self.state.versions.zip(self.versions(page)) else {
+            return false;
+        };
+        let contract = self.catalog.contract(&self.migration.plan.application, before.max(now));
+        before != now && contract.is_some_and(|contract| contract.moves.iter().any(|one| one.since > before.min(now)))
     }
 
     /// Returns whether the journal does not lead from the rows that were consumed to those of the source's table.
@@ -208,6 +231,7 @@ impl Running<'_> {
                 source.consumed = digest;
             }
             source.since = table.map(|table| table.since);
+            source.shape = table.map(|table| table.shape).or(source.shape);
             source.digest = table.map_or(Some(RowsDigest::default()), |table| table.digest);
         }
         if is_restarted {
@@ -258,10 +282,13 @@ impl Running<'_> {
     fn check_tables(self, page: &SourcePage) -> Result<(), String> {
         let plan = &self.migration.plan;
         let (application, has_new_version) = (&plan.application, self.has_new_version(page));
-        if has_new_version
-            && !self.origin.is_reverse
-            && !self.state.mapping.fits(self.catalog, application, page.version)
-        {
+        // The old cluster may not know the successor's version, so a reverse migration checks only its own side.
+        let needs_other_moves = if self.origin.is_reverse {
+            self.has_moved_rows(page)
+        } else {
+            has_new_version && !self.state.mapping.fits(self.catalog, application, page.version)
+        };
+        if needs_other_moves {
             return Err(format!(
                 "the active version of {application} has changed in one of the clusters, so its rows need other \
                  moves: revert that change, or stop this migration and start a new one"
@@ -269,9 +296,19 @@ impl Running<'_> {
         }
         for (position, table) in page.tables.iter().enumerate() {
             let has_moved = has_new_version && self.origin.is_reverse;
+            let (spec, name) = (&plan.tables[position], &plan.tables[position].from);
             if self.is_discontinuous(position, table.as_ref()) && (has_moved || !self.can_rescan(position)) {
-                let name = &plan.tables[position].from;
                 return Err(format!("the source has replaced or removed table {name}: {NO_REVERT}"));
+            }
+            if let Some((before, table)) = self.state.sources[position].shape.zip(table.as_ref())
+                && before != table.shape
+                && self.state.mapping.reads_documents(spec, position)
+            {
+                return Err(format!(
+                    "the rows of table {name} now arrive in shape {}, but the migration's programs or command expect \
+                     shape {before}: revert the change of {application}, or stop this migration and start a new one",
+                    table.shape
+                ));
             }
         }
         Ok(())

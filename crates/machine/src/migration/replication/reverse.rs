@@ -1,22 +1,31 @@
 //! Maps the rows of a reverse migration. It needs no provenance, because each change includes the previous row.
+//!
+//! If a table's keys change, its skipped rows are recorded, because their outputs may belong to other rows.
 
 use bytes::Bytes;
 
 use super::batch::{Batch, Fault, Update, UpdateCause};
-use super::ledger::Output;
+use super::ledger::{Output, SourceRecord, Status};
 use super::sources::Claim;
+use crate::StateError;
 use crate::migration::model::journal::SourceRow;
 
 impl Batch<'_> {
     /// Replaces the outputs of each previous row with the outputs of the current one.
     pub(super) fn replace_outputs(&mut self, updates: &[Update]) -> Result<(), Fault> {
         let mut claims = Vec::with_capacity(updates.len());
+        // Whether each claim needs a key that no other row has.
+        let mut are_new = Vec::with_capacity(updates.len());
         for Update { position, key, cause } in updates {
+            let pass = self.pass;
+            let changes_keys = pass.state.mapping.changes_keys(&pass.plan.tables[*position], *position);
             let hash = |row: &Option<SourceRow>| row.as_ref().map(|row| row.hash);
             let (old_outputs, after) = match cause {
                 UpdateCause::Changed { before, after } => {
                     self.counters(*position).0.consumed.replace(hash(before), hash(after));
-                    (self.previous_outputs(*position, key, before.as_ref())?, after.as_ref())
+                    let was_skipped = changes_keys && self.forget_skip(*position, key)?;
+                    let before = before.as_ref().filter(|_| !was_skipped);
+                    (self.previous_outputs(*position, key, before)?, after.as_ref())
                 }
                 UpdateCause::Scanned { row, .. } => {
                     self.counters(*position).0.consumed.replace(None, hash(row));
@@ -30,6 +39,13 @@ impl Batch<'_> {
                 let (source, progress) = self.counters(*position);
                 source.skipped += 1;
                 progress.left_out += 1;
+                if changes_keys {
+                    let status = self.skipped_status();
+                    self.record(&pass.source_id(*position, key))?.source = Some(SourceRecord {
+                        status,
+                        ..SourceRecord::default()
+                    });
+                }
             } else if let Some(after) = after
                 && !self.map_row(*position, key, &after.image, &[], &mut claims)?
             {
@@ -37,13 +53,37 @@ impl Batch<'_> {
                 source.filtered += 1;
                 progress.left_out += 1;
             }
+            let is_new = |claim: &Claim| changes_keys && !old_outputs.iter().any(|old| claim.output.replaces(old));
+            are_new.extend(claims[first_claim..].iter().map(is_new));
             for old in old_outputs {
                 if !claims[first_claim..].iter().any(|new| new.output.replaces(&old)) {
                     self.release(*position, key, &old)?;
                 }
             }
         }
-        claims.into_iter().try_for_each(|claim| self.claim(claim))
+        for (claim, is_new) in claims.into_iter().zip(are_new) {
+            if is_new {
+                self.require_vacant(&claim)?;
+            }
+            self.claim(claim)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the status of the rows that this migration skips. The reverse migrations after later switches share the
+    /// records, and ignore this status.
+    fn skipped_status(&self) -> Status {
+        let rules = self.pass.plan.since.map_or(0, |since| since.0);
+        Status::Skipped { rules }
+    }
+
+    /// Removes the record of a skipped row. Returns whether this migration had skipped it.
+    fn forget_skip(&mut self, position: usize, key: &Bytes) -> Result<bool, StateError> {
+        let (id, status) = (self.pass.source_id(position, key), self.skipped_status());
+        let was_skipped = self.record(&id)?.source.take().is_some_and(|it| it.status == status);
+        let source = &mut self.counters(position).0;
+        source.skipped = source.skipped.saturating_sub(was_skipped.into());
+        Ok(was_skipped)
     }
 
     fn previous_outputs(

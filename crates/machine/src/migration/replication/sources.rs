@@ -54,14 +54,17 @@ impl Batch<'_> {
             images.push(row.as_ref().map(|row| &row.image));
         }
         let mut claims = Vec::with_capacity(updates.len());
-        for (Update { position, key, .. }, image) in updates.iter().zip(images) {
+        for (Update { position, key, cause }, image) in updates.iter().zip(images) {
             if !dependents.is_empty() {
                 dependents.remove(&(*position, key.clone()));
             }
-            self.map_source(*position, key, image, &mut claims)?;
+            // The source has not deleted a row that an earlier migration selected and this one does not.
+            let retains_copy =
+                self.pass.state.sources[*position].has_new_selection && !matches!(cause, UpdateCause::Changed { .. });
+            self.map_source(*position, key, image, retains_copy, &mut claims)?;
         }
         for (position, key) in dependents {
-            self.map_source(position, &key, None, &mut claims)?;
+            self.map_source(position, &key, None, false, &mut claims)?;
         }
         claims.into_iter().try_for_each(|claim| self.claim(claim))
     }
@@ -135,12 +138,13 @@ impl Batch<'_> {
     }
 
     /// Maps a recorded source row, and releases the outputs that it no longer has. Without `image`, it uses the
-    /// retained row.
+    /// retained row. If `retains_copy` is set, the earlier outputs of a filtered row become target-only rows.
     fn map_source(
         &mut self,
         position: usize,
         key: &Bytes,
         image: Option<&RowImage>,
+        retains_copy: bool,
         claims: &mut Vec<Claim>,
     ) -> Result<(), Fault> {
         let (pass, id) = (self.pass, self.pass.source_id(position, key));
@@ -154,6 +158,8 @@ impl Batch<'_> {
             Status::Skipped { rules }
         } else if matches!(source.status, Status::Skipped { rules } if rules == pass.rules_hash(position)) {
             return Ok(());
+        } else if let Some(fault) = image.and_then(|image| self.wrong_shape(position, key, image)) {
+            return Err(fault);
         } else if pass.awaits_lookups(position) {
             self.enqueue(Kind::Remap, id.0, key);
             self.set_status(position, &mut source, Status::Pending);
@@ -162,7 +168,7 @@ impl Batch<'_> {
         } else if let Some(image) = image.or(source.image.as_ref()).cloned() {
             let looked_up = self.look_up(position, &id, &image, &mut source)?;
             let has_output = if pass.has_command(position) {
-                self.send(position, key, &image, &looked_up, &mut source)?
+                self.send(position, key, &image, &looked_up, retains_copy, &mut source)?
             } else {
                 self.map_row(position, key, &image, &looked_up, claims)?
             };
@@ -176,12 +182,25 @@ impl Batch<'_> {
         self.set_status(position, &mut source, status);
         let outputs = claims[first_claim..].iter().map(|claim| claim.output.clone()).collect();
         for old in std::mem::replace(&mut source.outputs, outputs) {
-            if !source.outputs.iter().any(|new| new.replaces(&old)) {
+            if retains_copy && status == Status::Filtered {
+                self.abandon(position, key, &old)?;
+            } else if !source.outputs.iter().any(|new| new.replaces(&old)) {
                 self.release(position, key, &old)?;
             }
         }
         self.record(&id)?.source = Some(source);
         Ok(())
+    }
+
+    /// Returns a fault if the source could not convert a row to the shape that programs and commands expect.
+    fn wrong_shape(&self, position: usize, key: &Bytes, image: &RowImage) -> Option<Fault> {
+        let (state, spec) = (&self.pass.state, &self.pass.plan.tables[position]);
+        let shape = state.sources[position].shape.filter(|shape| *shape != image.shape)?;
+        let reason = format!(
+            "the source cannot convert it from shape {} to shape {shape}",
+            image.shape
+        );
+        (state.mapping.reads_documents(spec, position)).then(|| Fault::stuck(position, key, reason))
     }
 
     /// Adds the outputs of a source row to `claims`. Returns whether it has any.
@@ -282,12 +301,13 @@ impl Batch<'_> {
         key: &Bytes,
         image: &RowImage,
         looked_up: &[Option<Bytes>],
+        retains_copy: bool,
         source: &mut SourceRecord,
     ) -> Result<bool, Fault> {
         let table = self.pass.table(position);
         let payload = self.context.command_payload(table, key, Some(image), looked_up);
         let Some(payload) = payload.map_err(|misuse| Fault::of(position, key, misuse))? else {
-            if source.sent.take().is_some() {
+            if !retains_copy && source.sent.take().is_some() {
                 self.send_deletion(position, key)?;
             }
             return Ok(false);

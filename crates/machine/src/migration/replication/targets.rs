@@ -25,6 +25,8 @@ pub(super) struct LocalRow {
     row: PatchedRow,
     /// Whether a source row in the batch maps to it.
     is_claimed: bool,
+    /// Whether it becomes a target-only row, unless it is claimed.
+    is_abandoned: bool,
     /// The table position and the key of the source row that is reported if the row cannot be written.
     source: (usize, Bytes),
 }
@@ -61,6 +63,7 @@ impl Batch<'_> {
             recorded: record.map(|record| record.hash),
             row,
             is_claimed: false,
+            is_abandoned: false,
             source,
         })
     }
@@ -94,6 +97,36 @@ impl Batch<'_> {
         Ok(())
     }
 
+    /// Like [`Batch::release`], but retains a local row that has no other owner.
+    pub(super) fn abandon(&mut self, position: usize, key: &Bytes, output: &Output) -> Result<(), Fault> {
+        let (row, slot) = (self.pass.source_id(position, key), output.slot());
+        let owners = [Owner { row, slot }];
+        let target = self.record(&output.row)?.target.as_mut();
+        let Some(target) = target.filter(|target| target.owners == owners) else {
+            return self.release(position, key, output);
+        };
+        target.owners.clear();
+        self.local_row(&output.row, position, key)?.is_abandoned = true;
+        Ok(())
+    }
+
+    /// Fails if a claim would replace an existing row. A reverse migration has no owners, so it calls this for each
+    /// output that a source row did not have before.
+    pub(super) fn require_vacant(&mut self, claim: &Claim) -> Result<(), Fault> {
+        let (pass, id) = (self.pass, &claim.output.row);
+        let is_whole = claim.output.patch.as_ref().is_none_or(|patch| patch.is_only_part);
+        let existing = self.local_row(id, claim.position, &claim.key)?.row.image.as_ref();
+        if is_whole && existing.is_some_and(|image| !has_expired(image, pass.time)) {
+            let reason = format!(
+                "it maps to key {:?} of table {}, which belongs to another row",
+                String::from_utf8_lossy(&id.1),
+                pass.origin.table_of(id.0)
+            );
+            return Err(Fault::stuck(claim.position, &claim.key, reason));
+        }
+        Ok(())
+    }
+
     /// Makes a source row the owner of its output.
     pub(super) fn claim(&mut self, claim: Claim) -> Result<(), Fault> {
         let (position, key, id) = (claim.position, &claim.key, &claim.output.row);
@@ -102,6 +135,15 @@ impl Batch<'_> {
         let mut before = std::mem::take(&mut local.row);
         if !self.pass.is_reverse() && self.add_owner(&claim)? {
             before = PatchedRow::default();
+        }
+        // A row can expire here although the source extends it in time, because of the lag or the clocks.
+        if claim.mapped.patch.as_ref().is_some_and(|patch| patch.sets_expiry)
+            && !self.pass.is_reverse()
+            && !has_expired(&claim.mapped.image, self.pass.time)
+        {
+            let target = self.record(id)?.target.as_mut();
+            let has_lost_parts = target.is_some_and(|target| std::mem::take(&mut target.has_lost_parts));
+            self.staged.needs_rescan |= has_lost_parts;
         }
         let after = if claim.mapped.patch.is_some() {
             let patched = self.context.apply_patch(&claim.mapped, before);
@@ -191,6 +233,7 @@ impl Batch<'_> {
         let live = local.stored.as_ref().filter(|stored| !has_expired(stored, pass.time));
         let foreign = live.filter(|_| local.recorded != Some(stored_hash));
         let (is_owned, hash) = match foreign {
+            _ if local.is_abandoned && !local.is_claimed => (false, None),
             // The source no longer has the row, but this cluster has changed it.
             Some(_) if !local.is_claimed => (false, None),
             Some(stored) if !pass.state.options.overwrite && !self.can_adopt(id, stored, local)? => {

@@ -6,7 +6,7 @@ use super::ledger::{Kind, Ledger};
 use super::request::Running;
 use super::targets::has_expired;
 use crate::migration::model::journal::{RowImage, RowsDigest, TrackedChange};
-use crate::migration::model::replication::{ReplicationVerdict, TargetState, has_passed};
+use crate::migration::model::replication::{Origin, Replication, ReplicationVerdict, TargetState, has_passed};
 use crate::migration::settle;
 use crate::state::machine::Machine;
 use crate::{ChangeId, Index, StateError, StateTxn, Stop};
@@ -55,20 +55,7 @@ impl Machine {
         else {
             return Ok(());
         };
-        let mut updated = Vec::new();
-        for rows in changes.chunk_by(|one, other| one.table == other.table) {
-            let mut targets = running.state.targets.iter();
-            let Some((name, stored)) = targets.find(|(_, target)| target.table == Some(rows[0].table)) else {
-                continue;
-            };
-            let mut target = stored.clone();
-            for row in rows {
-                self.account_for_write(running, name, &mut target, row, txn)?;
-            }
-            if target != *stored {
-                updated.push((name.clone(), target));
-            }
-        }
+        let updated = self.account_for_rows(running.state, running.origin, changes, txn)?;
         if !updated.is_empty() {
             let mut state = running.state.clone();
             state.targets.extend(updated);
@@ -77,11 +64,36 @@ impl Machine {
         Ok(())
     }
 
+    /// Returns the new state of each target table whose digests are affected by local writes.
+    pub(super) fn account_for_rows(
+        &mut self,
+        state: &Replication,
+        origin: &Origin,
+        changes: &[TrackedChange],
+        txn: &mut dyn StateTxn,
+    ) -> Result<Vec<(String, TargetState)>, StateError> {
+        let mut updated = Vec::new();
+        for rows in changes.chunk_by(|one, other| one.table == other.table) {
+            let mut targets = state.targets.iter();
+            let Some((name, stored)) = targets.find(|(_, target)| target.table == Some(rows[0].table)) else {
+                continue;
+            };
+            let mut target = stored.clone();
+            for row in rows {
+                self.account_for_write((Ledger(state.origin), origin), name, &mut target, row, txn)?;
+            }
+            if target != *stored {
+                updated.push((name.clone(), target));
+            }
+        }
+        Ok(updated)
+    }
+
     /// Updates the digests for one local write. Changing a migrated row updates none, and so causes a difference,
     /// unless the row has merely expired or been converted.
     fn account_for_write(
         &mut self,
-        running: Running<'_>,
+        (ledger, origin): (Ledger, &Origin),
         table: &str,
         target: &mut TargetState,
         row: &TrackedChange,
@@ -89,19 +101,20 @@ impl Machine {
     ) -> Result<(), StateError> {
         let hash = |image: &Option<RowImage>| image.as_ref().map(|image| image.hash(&row.key));
         let (before, after) = (hash(&row.before), hash(&row.after));
-        let is_maintenance = self.is_maintenance(&running.migration.plan.application, table, row);
-        if running.origin.is_reverse {
+        let is_maintenance = self.is_maintenance(&origin.application, table, row);
+        if origin.is_reverse {
             if is_maintenance {
                 target.produced.replace(before, after);
             }
             return Ok(());
         }
-        let (ledger, id) = (Ledger(running.state.origin), (target.space, row.key.clone()));
+        let id = (target.space, row.key.clone());
         let mut record = ledger.load(&*txn, &id)?;
         match &mut record.target {
             None if has_passed(target.audit.as_ref(), &row.key) => target.target_only.replace(before, after),
             Some(local) if is_maintenance && local.hash == before => {
                 local.hash = after;
+                local.has_lost_parts |= after.is_none() && local.owners.len() > 1;
                 target.produced.replace(before, after);
                 self.put_origin(&ledger.key(Kind::Record, id.0, &id.1), record.pack(&id), txn)?;
             }

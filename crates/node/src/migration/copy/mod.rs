@@ -358,7 +358,7 @@ impl Job<'_> {
         if let Some(fence) = self.fence {
             let is_lagging = |progress: &TableProgress| progress.stuck.is_none() && progress.reached < Some(fence);
             let mut positions = match self.replication {
-                Some(state) if state.consistent_at < Some(fence) => self.next_tables(),
+                Some(state) if pages::needs_pages(state, fence) => self.next_tables(),
                 Some(_) => Vec::new(),
                 None => (0..tables.len())
                     .filter(|position| is_lagging(&tables[*position]))

@@ -8,7 +8,7 @@ use environment::Instant;
 use machine::log::codec::Codec;
 use machine::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourcePage};
 use machine::migration::model::replication::{Replicate, Replication};
-use machine::{Body, Catalog, ChangeId, PlanMigration, Subject};
+use machine::{Body, Catalog, ChangeId, Index, PlanMigration, Subject};
 use tracing::{debug, info};
 
 use super::{Copier, Job, Reader};
@@ -50,6 +50,11 @@ impl Copier {
             page,
         } = fetched;
         if page.status == PageStatus::UnknownReader && page.cluster == plan.cluster && plan.since.is_none() {
+            // The operator has confirmed that a predecessor's outdated rows may replace newer ones.
+            let is_predecessor = catalog.serves() && catalog.cluster.service.predecessors.contains(&plan.cluster);
+            if !(is_predecessor && state.options.overwrite) {
+                require_serving(&source).await?;
+            }
             self.add_reader(&source, plan, &request).await?;
             return Ok(1);
         }
@@ -106,12 +111,6 @@ impl Copier {
 
     /// Makes the source record its changes for this cluster.
     async fn add_reader(&self, source: &Admin, plan: &PlanMigration, request: &PageRequest) -> Result<(), Error> {
-        // A source that has handed over has removed the reader on purpose, and its rows are outdated.
-        if source.handover().await?.served_by == ServedBy::Another {
-            return Err(Error::Blocked(
-                "the source has handed over to another cluster, so its rows are outdated".to_owned(),
-            ));
-        }
         self.remote.gate.confirm().await?;
         source
             .add_journal_reader(&plan.application, &request.reader.name())
@@ -150,6 +149,21 @@ impl Copier {
     }
 }
 
+/// Returns whether a verdict as of the fence requires further pages. Only pages advance an audit.
+pub(super) fn needs_pages(state: &Replication, fence: Index) -> bool {
+    state.consistent_at < Some(fence) || state.targets.values().any(|target| target.audit.is_some())
+}
+
+/// Fails if the source has handed over. It has then removed the reader on purpose, and its rows are outdated.
+async fn require_serving(source: &Admin) -> Result<(), Error> {
+    if source.handover().await?.served_by == ServedBy::Another {
+        return Err(Error::Blocked(
+            "the source has handed over to another cluster, so its rows are outdated".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
 /// Returns whether a takeover ended the migration. The source then removes the reader itself, and may add it again for
 /// a revert.
 fn has_ended_in_takeover(catalog: &Catalog, migration: ChangeId) -> bool {
@@ -182,4 +196,88 @@ fn next_request(request: &PageRequest, page: &SourcePage) -> Option<PageRequest>
         }
     }
     (has_more && page.status == PageStatus::Continuous).then_some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use machine::migration::model::journal::{JournalCursor, RequestedTable, RowImage, SourceRow, SourceTable};
+    use machine::migration::model::replication::TargetState;
+    use machine::{ClusterId, Offset, Shape, Version};
+
+    use super::*;
+
+    fn request(from: JournalPosition, scan_after: Option<&'static str>) -> PageRequest {
+        let table = RequestedTable {
+            name: "notes".into(),
+            shape_max: None,
+            scan_after: scan_after.map(Bytes::from),
+        };
+        PageRequest {
+            reader: ClusterId(8),
+            from,
+            tables: vec![table],
+            rows_max: 1,
+        }
+    }
+
+    /// Returns a current page whose scan has found the row `b`.
+    fn page(is_scanned: bool) -> SourcePage {
+        let image = RowImage {
+            shape: Shape(1),
+            document: Bytes::new(),
+            expires_at: None,
+        };
+        let table = SourceTable {
+            since: Index(1),
+            shape: Shape(1),
+            digest: None,
+            digest_at_switch: None,
+            rows: vec![(Bytes::from("b"), SourceRow { image, hash: 0 })],
+            is_scanned,
+        };
+        SourcePage {
+            cluster: ClusterId(7),
+            index: Index(9),
+            version: Version(1),
+            status: PageStatus::Continuous,
+            changes: Vec::new(),
+            partial_entry: None,
+            next: JournalCursor {
+                offset: Offset(5),
+                ..JournalCursor::default()
+            },
+            is_current: true,
+            tables: vec![Some(table)],
+        }
+    }
+
+    #[test]
+    fn prefetch_continues_scans_and_backlogs() {
+        let [scanning, following] = [Some(""), None].map(|after| request(JournalPosition::End, after));
+        let (mut page, last) = (page(false), page(true));
+        let from = JournalPosition::After { cursor: page.next };
+        assert_eq!(next_request(&scanning, &page), Some(request(from, Some("b"))));
+        assert_eq!(next_request(&scanning, &last), None);
+        assert_eq!(next_request(&following, &page), None);
+        page.is_current = false;
+        assert_eq!(next_request(&following, &page), Some(request(from, None)));
+        page.status = PageStatus::Gap;
+        assert_eq!(next_request(&following, &page), None);
+    }
+
+    #[test]
+    fn audit_continues_at_the_fence() {
+        let mut state = Replication {
+            consistent_at: Some(Index(9)),
+            ..Replication::default()
+        };
+        assert!(needs_pages(&state, Index(10)) && !needs_pages(&state, Index(9)));
+        let target = TargetState {
+            audit: Some(Bytes::from("b")),
+            ..TargetState::default()
+        };
+        state.targets.insert("notes".into(), target);
+        assert!(needs_pages(&state, Index(9)));
+    }
 }

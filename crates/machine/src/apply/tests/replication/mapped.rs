@@ -13,14 +13,17 @@ fn with_map(pair: &mut Pair, map: &str, lookup_table: Option<&str>) {
     (pair.mapping.tables[0].map, pair.mapping.tables[0].lookups) = (map.into(), lookup.into_iter().collect());
 }
 
-#[test]
-fn filtered_rows_are_counted_and_removed() {
-    let mut pair = with_rows(&[r#"a "odd""#, "b 2", "c 4"]);
-    pair.migrate(false);
+fn with_filter(pair: &mut Pair) {
     pair.mapping.tables = vec![TableMapping {
         filter: "odd".into(),
         ..TableMapping::default()
     }];
+}
+
+#[test]
+fn filtered_rows_are_counted_and_removed() {
+    let mut pair = with_rows(&[r#"a "odd""#, "b 2", "c 4"]);
+    with_filter(&mut pair);
     pair.migrate(true);
     assert_eq!(
         (pair.verified(), pair.state().sources[0].filtered),
@@ -32,6 +35,94 @@ fn filtered_rows_are_counted_and_removed() {
         (pair.verified(), pair.state().sources[0].filtered),
         (vec![r#"b "odd""#.to_owned()], 1)
     );
+}
+
+#[test]
+fn new_filter_retains_earlier_copies() {
+    let mut pair = with_rows(&[r#"a "odd""#, "b 2", "c 4", "d 6"]);
+    pair.migrate(false);
+    write(&mut pair.source, &["c gone"]);
+    with_filter(&mut pair);
+    pair.start(false);
+    pair.step();
+    pair.target.step(pair.change, Step::Abort);
+    pair.migrate(false);
+    assert_eq!(pair.verified(), [r#"a "odd""#, "b 2", "d 6"]);
+    assert_eq!(pair.state().targets["notes"].target_only.rows, 2);
+    write(&mut pair.source, &["a 0"]);
+    pair.migrate(false);
+    assert_eq!(pair.verified(), ["b 2", "d 6"], "the filter is no longer new");
+}
+
+#[test]
+fn new_shape_blocks_a_transform() {
+    let mut pair = with_rows(&[r#"a {"owner":1}"#]);
+    pair.tables[0].program = "strict".into();
+    pair.migrate(true);
+    install_notes(&mut pair.source, Run::manifest(2, 2, &[1]), Vec::new());
+    assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+}
+
+#[test]
+fn unconverted_row_blocks_a_transform() {
+    let mut pair = Pair::new();
+    pair.tables = vec![table("colors", "colors")];
+    act(&mut pair.source, |it| it.put("colors", b"a", br#""torn""#));
+    install_notes(&mut pair.source, Run::manifest(2, 2, &[1]), Vec::new());
+    pair.tables[0].program = "strict".into();
+    pair.migrate(true);
+    assert_eq!(pair.stuck(), Some("a"));
+}
+
+#[test]
+fn resume_finds_a_distant_correction() {
+    let mut pair = Pair::new();
+    pair.tables[0].program = "strict".into();
+    pair.migrate(true);
+    write(&mut pair.source, &[r#"a "bad""#]);
+    pair.catch_up();
+    pair.resume(false);
+    assert_eq!((pair.stuck(), pair.state().resynchronizations), (Some("a"), 0));
+    for key in ["b", "c"] {
+        write(
+            &mut pair.source,
+            &[format!(r#"{key} "{}""#, "x".repeat(SOURCE_PAGE_BYTES / 2))],
+        );
+    }
+    write(&mut pair.source, &["a 1"]);
+    pair.resume(false);
+    pair.assert_mirrored(1);
+}
+
+#[test]
+fn resume_finds_a_corrected_command() {
+    let mut pair = Pair::new();
+    (pair.tables[0].program, pair.tables[0].command) = ("strict".into(), "put".into());
+    pair.migrate(true);
+    write(&mut pair.source, &[r#"a "bad""#]);
+    pair.catch_up();
+    write(&mut pair.source, &["a 1"]);
+    pair.resume(false);
+    assert_eq!(pair.verified().len(), 1);
+}
+
+#[test]
+fn reverse_migration_detects_a_shared_key() {
+    let mut pair = with_rows(&[r#"a {"to":"a"}"#, r#"z {"to":"z"}"#]);
+    pair.migrate(true);
+    pair.switch();
+    with_map(&mut pair, "rekey", None);
+    pair.migrate(true);
+    act(&mut pair.source, swap_values);
+    pair.catch_up();
+    let before = pair.verified();
+    write(&mut pair.source, &[r#"b {"to":"a","v":1}"#]);
+    pair.catch_up();
+    assert_eq!(pair.stuck(), Some("b"));
+    pair.resume(true);
+    write(&mut pair.source, &["b gone"]);
+    pair.catch_up();
+    assert_eq!((pair.verified(), pair.state().sources[0].skipped), (before, 0));
 }
 
 #[test]

@@ -7,7 +7,11 @@ mod reverse;
 use proptest::prelude::*;
 
 use super::*;
-use crate::limits::{EFFECTS_BYTES_MAX, MIGRATION_PAGE_ROWS_MAX, MIGRATION_WORK_ROWS_MAX};
+use crate::limits::{
+    DOCUMENT_BYTES_MAX, EFFECTS_BYTES_MAX, ENTRY_BYTES_MAX, MIGRATION_PAGE_ROWS_MAX, MIGRATION_WORK_ROWS_MAX,
+    SOURCE_PAGE_BYTES,
+};
+use crate::migration::model::journal::PageStatus;
 use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::{Replicate, Replication, ReplicationOptions, ReplicationVerdict};
 use crate::state::system::ORIGIN_TABLE;
@@ -306,6 +310,36 @@ fn commands_are_sent_once() {
     pair.target.remove("notes", "");
     pair.target.purge();
     assert!(origin_rows(&pair.target).is_empty() && pair.target.machine.catalog().origins.is_empty());
+}
+
+#[test]
+fn rows_of_commands_are_target_only() {
+    let mut pair = with_rows(&["a 1"]);
+    pair.tables.push(table("colors", "colors"));
+    pair.tables[1].command = "put".into();
+    pair.migrate(true);
+    act(&mut pair.source, |it| it.put("colors", b"red", b"1"));
+    pair.catch_up();
+    assert_eq!((pair.verified().len(), pair.state().resynchronizations), (2, 0));
+    assert_eq!(pair.state().targets["notes"].target_only.rows, 1);
+}
+
+#[test]
+fn page_always_fits_in_an_entry() {
+    let mut pair = Pair::new();
+    pair.migrate(true);
+    act(&mut pair.source, |it| {
+        it.put("notes", b"a", &vec![b'x'; DOCUMENT_BYTES_MAX])
+    });
+    let (mut request, _) = pair.read_page().unwrap();
+    for (copies, status) in [(3, PageStatus::Continuous), (4, PageStatus::Gap)] {
+        request.tables = vec![request.tables[0].clone(); copies];
+        let page = pair.respond(&request);
+        assert!(
+            page.status == status && page.to_bytes().len() < ENTRY_BYTES_MAX,
+            "{copies}"
+        );
+    }
 }
 
 #[test]

@@ -102,6 +102,9 @@ fn install(run: &mut Run, manifest: Manifest, contract: Contract) -> ChangeId {
     while let Some(fill) = next_fill(run.machine.catalog(), "notes", 100) {
         run.control(Body::FillIndex(fill));
     }
+    while let Some(fill) = next_move(run.machine.catalog(), "notes", 100) {
+        run.control(Body::FillTable(fill));
+    }
     assert_eq!(run.step(change, Step::Switch), "done");
     change
 }
@@ -269,13 +272,18 @@ impl Pair {
             .machine
             .catalog()
             .page_request(self.change, self.page_rows)?;
+        let page = self.respond(&request);
+        Some((request, page))
+    }
+
+    pub(super) fn respond(&self, request: &PageRequest) -> SourcePage {
         let source = &self.source;
-        let pending = source.machine.source_page("notes", &request, &source.rows).unwrap();
+        let pending = source.machine.source_page("notes", request, &source.rows).unwrap();
         let (stream, offsets) = pending.events_needed();
         let events = source.rows.events.iter();
         let events = events.filter(|(name, event)| *name == stream && offsets.contains(&event.offset));
         let events: Vec<Event> = events.map(|(_, event)| event.clone()).collect();
-        Some((request, pending.finish(Some(&events), &mut Notes::default()).unwrap()))
+        pending.finish(Some(&events), &mut Notes::default()).unwrap()
     }
 
     /// Proposes the next page, if it has news.

@@ -150,3 +150,40 @@ fn parts_are_merged_in_a_forward_migration() {
     pair.migrate(false);
     assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
 }
+
+#[test]
+fn moves_in_the_old_cluster_block_the_migration() {
+    let mut pair = with_rows(&[r#"a {"n":1}"#]);
+    pair.migrate(true);
+    pair.switch();
+    pair.migrate(true);
+    install_notes(&mut pair.target, Run::manifest(2, 1, &[]), Vec::new());
+    pair.catch_up();
+    pair.assert_mirrored(0);
+    let mut moves = split();
+    moves[1].to = "archive".into();
+    moves.iter_mut().for_each(|one| one.since = Version(3));
+    let mut manifest = Run::manifest(3, 1, &[]);
+    manifest.tables.push(TableSpec {
+        name: "archive".into(),
+        ..manifest.tables[0].clone()
+    });
+    install_notes(&mut pair.target, manifest, moves);
+    assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+}
+
+#[test]
+fn extended_row_regains_its_parts() {
+    let mut pair = with_split();
+    pair.migrate(false);
+    reverse_mapping(&mut pair);
+    pair.source = std::mem::replace(&mut pair.target, cluster(9, 1, Vec::new()));
+    act(&mut pair.source, |it| it.put(EXPIRES, b"a", b"5000"));
+    pair.migrate(true);
+    pair.target.time = 6000;
+    pair.target.control(Body::RunTimers(RunTimers { due: TimeMs(5000) }));
+    assert_eq!(pair.verified().len(), 1);
+    act(&mut pair.source, |it| it.put(EXPIRES, b"a", b"900000"));
+    pair.catch_up();
+    assert_eq!(pair.verified()[0], r#"a {"n":1,"color":"red"} @900000"#);
+}
