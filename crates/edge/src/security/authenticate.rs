@@ -44,7 +44,7 @@ pub(crate) async fn sign_in(
             let authenticator = api.authenticator.clone();
             if let Some(read) = target
                 .permission()
-                .filter(|permission| is_safe || permission.right == Right::Query)
+                .filter(|permission| is_safe || matches!(permission.right, Right::Query | Right::Read))
                 && let Err(refusal) = authenticator.recheck(&caller, &read)
             {
                 return refusal.into_response();

@@ -5,7 +5,9 @@ use client::wire::frames::{FromClient, FromServer, Get, Hello, Secret};
 use credentials::TokenText;
 use edge::limits::{REFUSALS_LOGGED_MAX, UNAUTHENTICATED_SLOTS_DIVISOR};
 use edge::{EdgeOptions, Limits};
-use machine::{ANONYMOUS, Catalog, Digest, Holder, Level, ReadError, ScramKeys, TimeMs, Token, TokenId};
+use machine::log::codec::Codec;
+use machine::migration::model::journal::{JournalPosition, PageRequest};
+use machine::{ANONYMOUS, Catalog, ClusterId, Digest, Holder, Level, ReadError, ScramKeys, TimeMs, Token, TokenId};
 use tokio::io::AsyncReadExt;
 
 use crate::fake::Fake;
@@ -71,6 +73,21 @@ async fn read_uses_permissions_after_catching_up() {
         );
     }
     assert!(served.fake.state.lock().bodies.is_empty());
+}
+
+#[tokio::test]
+async fn journal_page_uses_permissions_after_catching_up() {
+    let served = readable(8).await;
+    lag(&served);
+    let request = PageRequest {
+        reader: ClusterId(1),
+        from: JournalPosition::Switch,
+        tables: Vec::new(),
+        rows_max: 1,
+    };
+    let (path, body) = ("/v1/journals/ledger/pages", request.to_bytes());
+    let response = served.http.call("POST", path, &[], &body).await;
+    assert_eq!(response.problem(), (401, "unauthenticated".into()));
 }
 
 /// Adds the principal `bob` to the catalog, with the given token and roles.
