@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::Admin;
 use client::wire::{FollowedRow, RowChangesParameters};
+use client::{Admin, RowChanges};
 use futures::{StreamExt, TryStreamExt};
+use machine::limits::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 use machine::{
     Body, Catalog, ChangeId, Consistency, Decision, EXPIRY, ImportRows, ImportedRow, MigrationTable, Read, ReadValue,
     Shape, TimeMs,
@@ -82,6 +83,7 @@ impl TakeoverDriver {
             first.retain(|row| !rows.contains(row));
             rows.extend(first);
             rows.truncate(TAKEOVER_EXPIRIES_FENCED_MAX);
+            rows.sort();
             if !self.repair(table, source, &rows).await?.is_empty() {
                 let table = &table.spec.to;
                 return Err(Error::Blocked(format!(
@@ -109,16 +111,19 @@ impl TakeoverDriver {
         Ok(pairs.into_iter().map(|(key, at)| (key, time(&at))).collect())
     }
 
-    /// Imports the rows whose expiry times differ at the source. Returns those that could not be imported.
+    /// Imports the rows whose expiry times differ at the source. Returns those that could not be imported. `rows` must
+    /// be sorted.
     async fn repair(&self, table: Table<'_>, source: &Admin, rows: &Expiries) -> Result<Expiries, Error> {
         // The cursor is read before the rows. The import requires that it is unchanged, and so never replaces a later write.
         let Some(cursor) = cursor_of(&self.watch.catalog(), table) else {
             return Ok(Vec::new());
         };
-        let reads: Vec<_> = rows.iter().map(|row| read_if_different(source, table, row)).collect();
+        let name = (table.application, table.spec.from.as_str());
+        let groups = rows.chunk_by(|one, next| prefix_of(&one.0) == prefix_of(&next.0));
+        let reads: Vec<_> = groups.map(|rows| read_different(source, name, rows)).collect();
         let reads = futures::stream::iter(reads).buffered(TAKEOVER_CONCURRENT_READS);
-        let read: Vec<Option<FollowedRow>> = reads.try_collect().await?;
-        let pairs = read.into_iter().zip(rows);
+        let read: Vec<Vec<Option<FollowedRow>>> = reads.try_collect().await?;
+        let pairs = read.into_iter().flatten().zip(rows);
         let different: Vec<_> = pairs.filter_map(|(theirs, ours)| Some((theirs?, ours))).collect();
         let mut different = different.into_iter().peekable();
         let mut outdated = Vec::new();
@@ -182,24 +187,90 @@ fn cursor_of(catalog: &Catalog, table: Table<'_>) -> Option<String> {
     Some(migration.tables.get(table.position)?.cursor.clone())
 }
 
-/// Returns the source's row, if it exists and has another expiry time.
-async fn read_if_different(
+/// Returns the prefix with which a feed selects the row `key`. Only a feed reports expiry times, and its prefix must be
+/// valid UTF-8, so it can also select many other rows if the key is binary.
+fn prefix_of(key: &[u8]) -> &str {
+    let ascii = || &key[..key.iter().take_while(|byte| byte.is_ascii()).count()];
+    let prefix = std::str::from_utf8(key).or_else(|_| std::str::from_utf8(ascii()));
+    prefix.unwrap_or_default()
+}
+
+/// Returns, for each of `rows`, the source's row if it exists and has another expiry time. The keys must be in ascending
+/// order, and have the same [prefix](prefix_of).
+async fn read_different(
     source: &Admin,
-    table: Table<'_>,
-    (key, expires_at_ms): &(Bytes, Option<u64>),
-) -> Result<Option<FollowedRow>, client::Error> {
-    // Only a feed reports expiry times, and it selects its initial rows by a prefix of valid UTF-8.
-    let prefix = key.utf8_chunks().next().map(|chunk| chunk.valid().to_owned());
-    let parameters = RowChangesParameters {
-        prefix,
-        ..RowChangesParameters::default()
+    (application, table): (&str, &str),
+    rows: &[(Bytes, Option<u64>)],
+) -> Result<Vec<Option<FollowedRow>>, client::Error> {
+    let open = |cursor| {
+        let parameters = RowChangesParameters {
+            prefix: rows.first().map(|(key, _)| prefix_of(key).to_owned()),
+            cursor,
+            ..RowChangesParameters::default()
+        };
+        source.row_changes(application, table, parameters)
     };
-    let mut feed = source.row_changes(table.application, &table.spec.from, parameters);
-    while let Some(record) = feed.next().await? {
-        match record.row.filter(|_| record.by.is_none()) {
-            Some(row) if row.key < *key => {}
-            row => return Ok(row.filter(|row| row.key == *key && row.expires_at_ms != *expires_at_ms)),
+    let (mut feed, mut different) = (open(None), Vec::new());
+    let mut current = next_row(&mut feed).await?;
+    for (key, expires_at_ms) in rows {
+        let (mut skipped, mut bytes, mut has_jumped) = (0, 0, false);
+        while let Some((cursor, row)) = current.as_ref().filter(|(_, row)| row.key < *key) {
+            skipped += 1;
+            bytes += row.document.as_ref().map_or(0, |(_, document)| document.len());
+            // The source reads whole pages, so a jump within a page would save nothing.
+            if !has_jumped && (skipped >= SCAN_ROWS_MAX || bytes >= SCAN_BYTES_MAX) {
+                has_jumped = true;
+                feed = cursor_before(cursor, key).map_or(feed, |cursor| open(Some(cursor)));
+            }
+            current = next_row(&mut feed).await?;
         }
+        let row = current.as_ref().map(|(_, row)| row);
+        let row = row.filter(|row| row.key == *key && row.expires_at_ms != *expires_at_ms);
+        different.push(row.cloned());
     }
-    Ok(None)
+    Ok(different)
+}
+
+/// Returns the next of a feed's initial rows, with its cursor.
+async fn next_row(feed: &mut RowChanges) -> Result<Option<(String, FollowedRow)>, client::Error> {
+    let record = feed.next().await?.filter(|record| record.by.is_none());
+    Ok(record.and_then(|record| Some((record.cursor, record.row?))))
+}
+
+/// Moves the cursor of an initial row to a position shortly before `key`. In every release, such a cursor has the form
+/// `rNUMBERS-KEY[.HISTORY]`, with the row's key in hexadecimal.
+fn cursor_before(cursor: &str, key: &[u8]) -> Option<String> {
+    let (position, history) = cursor.split_at(cursor.find('.').unwrap_or(cursor.len()));
+    let (numbers, _) = position.strip_prefix('r')?.rsplit_once('-')?;
+    let (last, head) = key.split_last()?;
+    let before = head.iter().copied().chain(last.checked_sub(1));
+    let digits: Vec<String> = before.map(|byte| format!("{byte:02x}")).collect();
+    Some(format!("r{numbers}-{}{history}", digits.concat()))
+}
+
+#[cfg(test)]
+mod tests {
+    use client::wire::to_base64;
+
+    use super::*;
+    use crate::migration::mock_cluster;
+
+    #[tokio::test]
+    async fn binary_keys_need_no_table_scan() {
+        let line = |key: &[u8], at: u64| {
+            let row = format!(r#""key_base64":"{}","document":1,"shape":1"#, to_base64(key));
+            format!("{{\"cursor\":\"r5-0-9-80.ab\",\"index\":9,{row},\"expires_at_ms\":{at}}}\n")
+        };
+        let source = mock_cluster::serve(move |path| {
+            if path.contains("r5-0-9-ff00.ab") {
+                line(&[0xff, 1], 7) + &line(&[0xff, 3], 1)
+            } else {
+                line(&[0x80], 1).repeat(SCAN_ROWS_MAX)
+            }
+        });
+        let rows = [1, 2, 3].map(|last| (Bytes::from(vec![0xff, last]), Some(1)));
+        let read = read_different(&source.await, ("shop", "orders"), &rows).await.unwrap();
+        let times = Vec::from_iter(read.iter().map(|row| row.as_ref()?.expires_at_ms));
+        assert_eq!(times, [Some(7), None, None]);
+    }
 }
