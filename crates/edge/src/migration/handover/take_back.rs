@@ -4,12 +4,13 @@
 //! therefore carries no options. This cluster reads them from its successor, at the addresses in its own log, where only
 //! an administrator can have requested a revert. It then plans the takeover on that cluster's behalf.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
-use client::wire::{Code, OtherCluster, Planned, TakeoverRequest};
+use client::wire::{self, Code, MigrationRecord, OtherCluster, Planned, TakeoverRequest};
 use machine::{Caller, Catalog, ClusterId, Feature, Fence, Requester, Stage};
 
 use super::{forward_to_leader, parse_cluster};
@@ -58,7 +59,9 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         return Err(ApiError::new(Code::ChangeRefused, detail));
     };
     let takeover = pending_revert(&api, catalog.cluster.id, fence).await?;
-    wait_for_reverse_migrations(&api, successor).await;
+    let forward = other_cluster(&api, &fence.addresses)?.migrations().await;
+    let moved = moved_applications(forward.map_err(successor_error)?.migrations, catalog.cluster.id);
+    wait_for_reverse_migrations(&api, successor, &moved).await;
     // Below level 3, the takeover is planned with the sender's own permissions.
     if catalog.has(Feature::VerifiedMigrations) {
         act_for(&mut parts, successor)?;
@@ -78,11 +81,7 @@ fn running_takeover(catalog: &Catalog, source: ClusterId) -> Option<Written<Plan
 /// Returns the takeover that an administrator of the successor has requested.
 async fn pending_revert(api: &Api, own: ClusterId, fence: &Fence) -> Result<TakeoverRequest, ApiError> {
     let lineage = other_cluster(api, &fence.addresses)?.lineage().await;
-    let lineage = lineage.map_err(|error| match error {
-        // The successor may be electing a leader, which repeats the request.
-        client::Error::Unavailable(reason) => ApiError::new(Code::Unavailable, reason),
-        error => remote_error(error),
-    })?;
+    let lineage = lineage.map_err(successor_error)?;
     let is_successor = lineage.cluster == fence.to.name();
     let revert = lineage.revert.filter(|it| !it.stage.is_final());
     let revert = revert.filter(|it| is_successor && it.cluster == own.name());
@@ -97,12 +96,30 @@ async fn pending_revert(api: &Api, own: ClusterId, fence: &Fence) -> Result<Take
     })
 }
 
-/// Waits briefly until the reverse migrations follow the successor. Otherwise the takeover reports what is missing.
-async fn wait_for_reverse_migrations(api: &Api, successor: ClusterId) {
+fn successor_error(error: client::Error) -> ApiError {
+    match error {
+        // The successor may be electing a leader, which repeats the request.
+        client::Error::Unavailable(reason) => ApiError::new(Code::Unavailable, reason),
+        error => remote_error(error),
+    }
+}
+
+/// Returns the applications of the successor's migrations that ended with its last takeover from the cluster `own`.
+fn moved_applications(mut migrations: Vec<MigrationRecord>, own: ClusterId) -> BTreeSet<String> {
+    migrations.retain(|it| it.cluster == own.name() && it.follow && it.stage == wire::Stage::Finalized);
+    let last = migrations.iter().filter_map(|it| it.ended).max();
+    let moved = migrations.into_iter().filter(|it| it.ended == last);
+    moved.map(|it| it.application).collect()
+}
+
+/// Waits briefly until a reverse migration of each of the `moved` applications follows the successor. They are not all
+/// planned at the same time. After a timeout, the takeover reports what is missing.
+async fn wait_for_reverse_migrations(api: &Api, successor: ClusterId, moved: &BTreeSet<String>) {
     let are_following = |catalog: &Catalog| {
-        let migrations = catalog.migrations_from(successor);
-        let states = migrations.map(|(_, change, it)| change.stage == Stage::Ready && it.source_error.is_empty());
-        states.min() == Some(true)
+        let running = || catalog.migrations_from(successor);
+        let is_planned = |name: &String| running().any(|(.., it)| it.plan.application == *name);
+        moved.iter().all(is_planned)
+            && running().all(|(_, change, it)| change.stage == Stage::Ready && it.source_error.is_empty())
     };
     let deadline = api.environment.clock.now() + REVERSE_START_TIME_MAX;
     while !are_following(&api.cluster.catalog()) && api.environment.clock.now() < deadline {
@@ -120,4 +137,29 @@ fn act_for(parts: &mut Parts, successor: ClusterId) -> Result<(), ApiError> {
     let value = value.map_err(|error| ApiError::new(Code::Internal, format!("cannot encode a principal: {error}")))?;
     parts.headers.insert(PRINCIPAL_HEADER, value);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revert_awaits_the_last_takeovers_applications() {
+        let record = |application: &str, cluster: u64, stage: &str, ended: u64| {
+            let record = serde_json::json!({
+                "id": 1, "stage": stage, "application": application, "from": [], "cluster": ClusterId(cluster).name(),
+                "follow": true, "paused": false, "rows_per_second": 1, "tables": [], "streams": [], "ended": ended,
+            });
+            serde_json::from_value(record).unwrap()
+        };
+        let migrations = vec![
+            record("earlier", 1, "finalized", 5),
+            record(wire::TOPICS_APPLICATION, 1, "finalized", 9),
+            record("ledger", 1, "finalized", 9),
+            record("stopped", 1, "aborted", 11),
+            record("foreign", 2, "finalized", 12),
+        ];
+        let moved = Vec::from_iter(moved_applications(migrations, ClusterId(1)));
+        assert_eq!(moved, [wire::TOPICS_APPLICATION, "ledger"]);
+    }
 }

@@ -37,7 +37,11 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
                 Err(error) => {
                     let (_, since) = *failing.insert(earlier.unwrap_or((revert.index, started)));
                     let message = format!("the previous cluster is unavailable: {error}");
-                    (watch.now() - since >= SILENCE_MAX).then(|| ended(revert, RevertStage::Failed, message))
+                    // After the handover, apply would refuse the failure, and each attempt would add an entry to the log.
+                    let has_handed_over = catalog.cluster.service.successor().is_some()
+                        && matches!(catalog.takeover_by_id(revert.change), Some((Stage::Reverted, _)));
+                    let has_failed = !has_handed_over && watch.now() - since >= SILENCE_MAX;
+                    has_failed.then(|| ended(revert, RevertStage::Failed, message))
                 }
             };
             if let Some(progress) = progress {
