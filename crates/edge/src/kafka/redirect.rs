@@ -1,8 +1,9 @@
 //! Leads Kafka clients to the cluster that has taken over from this one.
 //!
 //! Metadata and FindCoordinator name the successor's brokers, and other requests fail with errors that make clients
-//! repeat those lookups. The successor's leader epochs can be lower than this cluster's. That is harmless only because
-//! the Java client and librdkafka ignore the epochs in Metadata versions below 9.
+//! repeat those lookups. The successor's leader epochs can be lower than this cluster's. The Java client and librdkafka
+//! ignore the epochs in Metadata versions below 9, so support for that version requires epochs that continue across a
+//! takeover. franz-go accepts a lower epoch after it has ignored five responses.
 
 use std::sync::Arc;
 use std::time::Duration;
