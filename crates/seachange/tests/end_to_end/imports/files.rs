@@ -98,16 +98,16 @@ async fn invalid_file_changes_nothing() {
         .ok(&import(&site.export("ledger", &[]), "ledger", &["--prune"]));
 
     let first = r#"{"key":"c","document":1}"#;
-    for second in [r#"{"key":"a"}"#, r#"{"key":"a","docu"#, first] {
+    for second in [r#"{"key":"a"}"#, r#"{"key":"a","docu"#] {
         let message = run(&format!("{first}\n{second}"), &["--prune"]).error(1, "failed");
         assert_mentions(&message, &["line 2"]);
     }
     run("", &["--prune"]).error(1, "failed");
-    let twice = "id,n\nc,1\nc,2\n";
-    assert_mentions(&run(twice, &["--key", "id"]).error(1, "failed"), &["line 2", "line 3"]);
     assert_eq!(site.rows("ledger", "accounts").await, before);
 
-    assert_eq!(run(twice, &["--key", "id", "--allow-duplicate-keys"]).code, 0);
+    let twice = run("id,n\nc,1\nc,2\n", &["--key", "id"]);
+    assert_eq!(twice.code, 0);
+    assert_mentions(&twice.err, &["line 2", "line 3"]);
     assert_eq!(site.keys("ledger", "accounts").await.len(), 4);
     assert_eq!(run(first, &["--prune"]).code, 0);
     assert_eq!(site.keys("ledger", "accounts").await, ["c"]);

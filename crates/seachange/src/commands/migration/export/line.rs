@@ -20,9 +20,9 @@ pub enum Line {
     Collection(Collection),
 }
 
-/// The JSON form of a line. Unknown fields are rejected, because ignoring them could lose data.
+/// The JSON form of a line. Unknown fields are ignored, as in release 0.2.0.
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 struct Fields {
     #[serde(skip_serializing_if = "Option::is_none")]
     table: Option<String>,
@@ -224,7 +224,6 @@ mod tests {
         for text in [
             r#"{"key":"a"}"#,
             r#"{"table":"t","key":"a","documnet":1}"#,
-            r#"{"key":"a","document":1,"expires":7}"#,
             r#"{"key":"a","document":1,"deleted":true}"#,
             r#"{"key":"a","document_base64":"?"}"#,
             r#"{"key":"a","document_text":"1"}"#,

@@ -13,9 +13,6 @@ pub struct ImportFlags {
     /// After the whole file or etcd prefix has been read, delete the rows of the imported tables that it lacks
     #[arg(long, conflicts_with = "as_command")]
     pub prune: bool,
-    /// Accept a file that has a key more than once, and import the last row with that key
-    #[arg(long, hide_short_help = true)]
-    pub allow_duplicate_keys: bool,
     /// Name of the etcd user; alternatively, set SEACHANGE_ETCD_USER
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub etcd_user: Option<String>,
@@ -36,12 +33,10 @@ pub struct ImportFlags {
 impl ImportFlags {
     /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
     pub(in super::super) fn check(&self, source: Option<&Source>) -> Result<(), CliError> {
-        let is_file = matches!(source, Some(Source::File(_)));
         let is_etcd = matches!(source, Some(Source::Etcd { .. }));
-        let (file, etcd) = ((is_file, "a file"), (is_etcd, "etcd"));
+        let etcd = (is_etcd, "etcd");
         let flags = [
             ("--prune", self.prune, (source.is_some(), "a file or etcd")),
-            ("--allow-duplicate-keys", self.allow_duplicate_keys, file),
             ("--etcd-user", self.etcd_user.is_some(), etcd),
             ("--etcd-password-file", self.etcd_password_file.is_some(), etcd),
             ("--etcd-allow-plaintext", self.etcd_allow_plaintext, etcd),

@@ -125,22 +125,15 @@ impl Contents {
         })
     }
 
-    fn check_duplicates(&self, only: Option<&OneTable>, arguments: &StartArguments) -> Result<(), CliError> {
-        let mut tables = self.duplicates.iter();
-        let Some((table, (count, first))) = tables.find(|(table, _)| only.is_none_or(|only| only.from == **table))
-        else {
-            return Ok(());
-        };
-        let (table, count) = (output::one_line(table), output::grouped(*count));
-        let what = format!("the file has the key {first} (repeated keys in {table}: {count})");
-        // A command receives every row, so none is lost.
-        if arguments.import.allow_duplicate_keys || arguments.as_command.is_some() {
-            output::progress(format!("warning: {what}"));
-            return Ok(());
+    fn warn_of_duplicates(&self, only: Option<&OneTable>) {
+        let tables = self.duplicates.iter();
+        for (table, (count, first)) in tables.filter(|(table, _)| only.is_none_or(|only| only.from == **table)) {
+            let (table, count) = (output::one_line(table), output::grouped(*count));
+            output::progress(format!(
+                "warning: the file has the key {first} (repeated keys in {table}: {count}); the rows are imported in \
+                 order, so the last one with each key remains"
+            ));
         }
-        let remedy = "Nothing was imported. Remove the duplicates, or use --allow-duplicate-keys to import the last \
-                      row with each key.";
-        Err(CliError::failed(what, remedy))
     }
 }
 
@@ -156,7 +149,7 @@ impl Selection {
             return Err(CliError::failed(what, "Check the program that wrote the file."));
         }
         let Some(to) = arguments.tables.first() else {
-            contents.check_duplicates(None, arguments)?;
+            contents.warn_of_duplicates(None);
             return Ok(Selection {
                 only: None,
                 tables: contents.keys.into_keys().collect(),
@@ -165,7 +158,7 @@ impl Selection {
         };
         let is_collection = has_collections(arguments) && !documents::is_internal(to);
         let only = contents.choose(to, is_collection)?;
-        contents.check_duplicates(Some(&only), arguments)?;
+        contents.warn_of_duplicates(Some(&only));
         let internal = contents.keys.into_keys();
         let internal = internal.filter(|table| is_collection && documents::is_internal(table));
         let rules = contents.rules.remove(&only.from).map(|rules| (to.clone(), rules));
