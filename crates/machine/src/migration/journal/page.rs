@@ -131,7 +131,7 @@ impl Machine {
     ) -> Result<(), StateError> {
         let application = &tables.version.manifest.application;
         // While expiry times are being recomputed, the stored ones are not final, so no digest may confirm them.
-        let is_settled = !has_holds(&self.catalog, application) || Scope::Files.load(state)?.is_none();
+        let is_settled = !has_holds(&self.catalog, application) || !is_recomputing(tables, state)?;
         let mut budget = ScanBudget {
             rows: usize::try_from(request.rows_max)
                 .map_or(limits::SCAN_ROWS_MAX, |rows| rows.min(limits::SCAN_ROWS_MAX)),
@@ -180,6 +180,22 @@ impl Machine {
         }
         Ok(())
     }
+}
+
+/// Returns whether the expiry times in a table of the active version are being recomputed. The hold of a dropped
+/// collection does not count, because it lasts until the collection is created again or purged.
+fn is_recomputing(tables: &Tables<'_>, state: &dyn StateRead) -> Result<bool, StateError> {
+    if Scope::Files.load(state)?.is_none() {
+        return Ok(false);
+    }
+    for table in &tables.version.manifest.tables {
+        for scope in [Scope::Documents(&table.name), Scope::Versions(&table.name)] {
+            if scope.load(state)?.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 impl PendingPage {

@@ -258,6 +258,39 @@ fn hold_survives_a_dropped_collection_and_a_cancelled_timer() {
 }
 
 #[test]
+fn only_holds_of_existing_collections_delay_verification() {
+    use crate::migration::model::journal::{ControlJournal, JournalPosition, JournalStep, PageRequest, RequestedTable};
+    let mut run = filled(3);
+    let reader = ClusterId(9);
+    let mut steps = vec![JournalStep::AddReader { cluster: reader }];
+    steps.extend(TABLES.map(|_| JournalStep::Backfill));
+    for step in steps {
+        let application = DOCUMENTS.into();
+        run.control(Body::ControlJournal(ControlJournal { application, step }));
+    }
+    let request = PageRequest {
+        reader,
+        from: JournalPosition::End,
+        tables: vec![RequestedTable {
+            name: "pieces".into(),
+            shape_max: None,
+            scan_after: None,
+        }],
+        rows_max: 1,
+    };
+    let has_digest = |run: &Run| {
+        let pending = run.machine.source_page(DOCUMENTS, &request, &run.rows).unwrap();
+        let page = pending.finish(Some(&[]), &mut Notes::default()).unwrap();
+        page.tables[0].as_ref().unwrap().digest.is_some()
+    };
+    assert!(has_digest(&run));
+    switch(&mut run, NONE);
+    assert!(!has_digest(&run));
+    switch_with(&mut run, &TABLES[1..], "{}", Safeguards::default());
+    assert!(has_digest(&run));
+}
+
+#[test]
 fn hold_survives_removal_of_the_application() {
     let mut run = filled(3);
     switch(&mut run, NONE);
