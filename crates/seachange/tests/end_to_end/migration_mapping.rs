@@ -73,9 +73,7 @@ async fn moves_run_in_both_directions() {
     green.resources("set", &set_zone("db", "north"));
     green.resources("remove", &json!({"id": "old"}));
     green.resources("import", &json!([resource("new")]));
-    // Version 1 has no files.
-    let accepted = ["--exclude", "resources.files", "--exclude", "resources.pieces"];
-    green.line.ok(&[&["migrate", "revert"], &accepted[..]].concat());
+    green.line.ok(&["migrate", "revert"]);
     for (id, zone, revision) in [("db", "north", 1), ("web", "west", 1), ("new", "east", 0)] {
         let row = blue.row("resources", id);
         assert_eq!(

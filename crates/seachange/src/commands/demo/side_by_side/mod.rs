@@ -26,8 +26,6 @@ use writer::write_until;
 
 /// The number of migrations in each direction: of the resources, the files and the topic.
 const MIGRATIONS: usize = 3;
-/// The tables of resources 2 that have no counterpart in resources 1. The scenario leaves them empty.
-const NEW_TABLES: [&str; 2] = ["resources.files", "resources.pieces"];
 
 /// Runs the scenario. Returns the report and the two running clusters, with the serving cluster first.
 ///
@@ -121,7 +119,7 @@ async fn play(
 
     output::progress("reverting to the first cluster");
     old.wait_until_following(MIGRATIONS).await?;
-    new.revert(&NEW_TABLES).await?;
+    new.revert().await?;
     environment.sleep(SETTLE).await;
     scene.end_phase("revert to the old cluster and version 1");
     kill_leader(&mut old.cluster, environment).await?;

@@ -69,13 +69,11 @@ impl Side {
         }
     }
 
-    /// Reverts this cluster's last takeover without the named tables, and waits until the other cluster serves.
-    pub async fn revert(&self, leave_behind: &[&str]) -> anyhow::Result<()> {
+    /// Reverts this cluster's last takeover, and waits until the other cluster serves.
+    pub async fn revert(&self) -> anyhow::Result<()> {
         let takeover = self.admin.takeovers().await?.takeovers.pop();
         let id = takeover.context("there is no takeover to revert")?.id;
-        let mut request = RevertRequest::default();
-        request.leave_behind = leave_behind.iter().map(|name| (*name).to_owned()).collect();
-        self.admin.revert_takeover(id, &request).await?;
+        self.admin.revert_takeover(id, &RevertRequest::default()).await?;
         loop {
             match self.admin.lineage().await?.revert {
                 Some(revert) if revert.stage == RevertStage::Completed => return Ok(()),
