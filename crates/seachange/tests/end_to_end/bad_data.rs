@@ -108,6 +108,9 @@ async fn newer_file_format_is_rejected_without_changes() {
             if slots == 2 {
                 let checksum = crc32c::crc32c(&bytes[slot * 512..slot * 512 + 508]);
                 bytes[slot * 512 + 508..slot * 512 + 512].copy_from_slice(&checksum.to_le_bytes());
+            } else {
+                // A header in which only the format number differs from what was written counts as damaged.
+                bytes[12] ^= 1;
             }
         }
         std::fs::write(&path, &bytes).unwrap();
