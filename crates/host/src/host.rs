@@ -112,7 +112,7 @@ impl Applications for Host {
             }
         };
         self.logger
-            .log(manifest, &call, context.index(), context.time(), &diagnostics);
+            .log(manifest, &call, context.log_index(), context.time(), &diagnostics);
         Ok(outcome)
     }
 

@@ -119,11 +119,25 @@ pub const ZONE_BYTES_MAX: usize = 64;
 pub const ADDRESS_BYTES_MAX: usize = 256;
 /// The maximum number of addresses of a migration's source cluster.
 pub const MIGRATION_ADDRESSES_MAX: usize = 64;
+/// The maximum number of target rows that a migration derives from one source row.
+pub const MAPPED_ROWS_MAX: usize = 256;
+/// The maximum number of other rows that a migration looks up for one source row.
+pub const LOOKUPS_MAX: usize = 8;
+/// The maximum encoded size of a migration's mapping.
+pub const MAPPING_BYTES_MAX: usize = 1 << 20;
 /// The maximum log time for which a cluster holds requests during a takeover. It is shorter than the clients' request
 /// timeout.
 pub const FENCE_MS_MAX: u64 = 8 * 1000;
 /// The maximum number of other clusters that may take over from this one.
 pub const SUCCESSORS_MAX: usize = 64;
+/// The size at which a page of a verified migration ends. The row or change that reaches it is included.
+pub const SOURCE_PAGE_BYTES: usize = 1 << 20;
+/// The largest page size, in rows, that a migration can request.
+pub const MIGRATION_PAGE_ROWS_MAX: usize = SCAN_ROWS_MAX;
+/// The number of rows that a migration's entry may delete, map again or audit in addition to the rows in its page.
+pub const MIGRATION_WORK_ROWS_MAX: usize = 2000;
+/// The maximum number of existing rows that one entry adds to a table digest.
+pub const DIGEST_BACKFILL_ROWS_MAX: usize = 4096;
 /// The approximate size of one batch of the sessions, consumers and timers that are transferred to another cluster.
 pub const CLIENT_STATE_PAGE_BYTES: usize = 1 << 20;
 /// The maximum size of one session's replies that are transferred to another cluster. The oldest replies are omitted.
@@ -160,6 +174,11 @@ pub const GROUP_METADATA_BYTES_MAX: usize = 1 << 20;
 pub const GROUP_OFFSETS_MAX: usize = 50_000;
 /// The log time after which a group without members or commits expires.
 pub const GROUP_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
+/// The size of the records at which a page of a topic migration is full. With a last batch of the maximum size, the page
+/// still fits in an entry.
+pub const TOPIC_PAGE_BYTES: usize = 512 << 10;
+/// The maximum number of updates without records in one entry of a topic migration.
+pub const TOPIC_UPDATES_MAX: usize = 128;
 /// The maximum total size of the replies that one entry writes to `APP.commands.out`. For further replies, only the
 /// length is written.
 pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;

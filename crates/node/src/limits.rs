@@ -139,6 +139,8 @@ pub const ARRIVAL_ROWS_UNSERVED: usize = 4000;
 pub const ARRIVAL_BYTES: usize = 1 << 20;
 /// Timeout for a request to another cluster, after which the failure is reported.
 pub const MIGRATION_CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Minimum interval between the entries that only record that a verified migration still matches its source.
+pub const MIGRATION_VERDICT_INTERVAL: Duration = Duration::from_secs(1);
 /// Poll interval for changes in another cluster.
 pub const MIGRATION_FOLLOW_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which the source of a takeover may be unresponsive before the takeover is aborted. Once the source is
@@ -151,6 +153,12 @@ pub const TAKEOVER_LAG: Duration = Duration::from_millis(200);
 pub const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Interval between checks that the source cluster is still fenced.
 pub const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of rows or last events that a takeover reads from the source at the same time.
+pub const TAKEOVER_CONCURRENT_READS: usize = 16;
+/// Number of expiring rows per table that a takeover reads again before the fence, if the table is copied from a feed.
+pub const TAKEOVER_EXPIRIES_MAX: usize = 400 * TAKEOVER_EXPIRIES_FENCED_MAX;
+/// Number of such rows per table that a takeover reads again while the source is fenced.
+pub const TAKEOVER_EXPIRIES_FENCED_MAX: usize = 256;
 /// Delay before a takeover request is retried.
 pub const TAKEOVER_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before retrying a failed read from another cluster.

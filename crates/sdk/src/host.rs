@@ -36,7 +36,7 @@ pub trait Host {
     /// node.
     fn time(&mut self) -> u64;
 
-    /// Returns the entry's log index.
+    /// Returns the entry's log index. A cluster that has taken over from another adds an offset, so that it never decreases.
     fn index(&mut self) -> u64;
 
     /// Returns the next pseudorandom number. The sequence is seeded by the entry and the command's position in it, so

@@ -37,6 +37,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
             "client",
             "credentials",
             "json",
+            "kafka",
         ],
     ),
     (

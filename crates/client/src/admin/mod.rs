@@ -1,9 +1,14 @@
 mod access;
 mod health;
+mod import;
 mod internal_commands;
+mod journal;
+mod lineage;
 mod migration;
+mod takeover_dry_run;
 mod timers;
 mod topic;
+mod topic_migration;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER;

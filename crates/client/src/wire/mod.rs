@@ -18,36 +18,43 @@ pub use v1::{
     AnyChangeList, ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, ApplicationUsage,
     BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, BatchOutcome, Blob, Blocker, CertificateRecord, ChangeEvent,
     ChangeKind, ChangeList, ChangeRecord, ChangedBy, Check, ChunkParameters, ClientStateParameters, ClusterOverview,
-    CodeSource, Collection, CollectionChanged, CollectionList, CollectionRules, CommandOutcome, CommandReply,
-    CommandSpec, CommandUsage, CommitRequest, ConnectedClients, Consistency, ConsistencyParameter, ConsumerCommitted,
-    ConsumerList, ConsumerPinned, ConsumerRecord, ConsumerRemoved, ConsumerUsage, ConversionControlled,
-    ConversionRecord, ConversionRequest, CopiedSnapshot, CopyRecord, DifferenceRecord, DifferenceSpec, Document,
-    DocumentHow, DocumentList, DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite,
-    DocumentWrites, DocumentWritten, DocumentsParameters, DowncastSpec, DryRun, EntriesParameters, ErrorInfo,
-    ErrorList, EventRecord, EventsParameters, ExtendedManifest, ExtendedPlanRequest, FailedTimers, FeedSwitched,
-    FollowedRow, Forecast, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, Health,
-    HealthCode, HealthFinding, HealthReport, HealthSeverity, IndexRecord, IndexRowsParameters, IndexSpec,
-    InternalCommands, InvalidConsistency, Latency, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised,
-    LinkedVersion, Manifest, ManifestError, Member, MemberHealth, MemberList, MemberMetrics, MemberRequest,
-    MemberUpdated, MembersCaution, MembersDryRun, MembersRequest, MembersStep, MigrationControlled, MigrationList,
-    MigrationRecord, MigrationRequest, MigrationRow, MigrationRows, MigrationRowsTaken, MigrationStep,
-    MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec, ModuleStored, MoveRecord, MoveSpec, Named,
-    NodeProblem, NodeReadiness, PinRequest, PlaintextClient, PlanRequest, Planned, QueryOutcome, QueryReply,
-    RECORD_BATCH_MEDIA_TYPE, RaiseRequest, RangeDigest, RangeParameters, Readiness, RecordBatch, RefusedList,
-    RefusedRecord, RehearsalRecord, RehearsalRequest, RemovalRequest, RemovedAt, ReopenRequest, RevertCause,
-    RevertedAt, Role, RoleList, RoleRecord, RoleRequest, Row, RowAnswer, RowChange, RowChangesParameters, Rows,
-    RowsParameters, SEQUENCE_HEADER, SESSION_HEADER, STREAM_END_HEADER, STREAM_FROM_HEADER, STREAM_START_HEADER,
-    SUCCESSORS_HEADER, SchemaSpec, ServedBy, SessionOpened, SettingChanged, SettingList, SettingRecord, SettingRequest,
-    SkipDecided, SkipRequest, SkippedEntry, SkippedList, SnapshotFile, SnapshotRecord, Stage, StageName, Status,
-    StatusDetails, StepAhead, StepRequest, StepTaken, StreamList, StreamRecord, StreamSpec, StreamTrimmed,
-    TRACE_HEADER, TRACEPARENT_HEADER, TableList, TablePurged, TableSpec, TakeoverList, TakeoverRecord, TakeoverRequest,
-    TimerBacklog, TimerKeys, TimerUsage, TimersParameters, TimersResolved, TlsInfo, TlsRequest, TokenCreated,
-    TokenList, TokenRecord, TokenRequest, TopicChanged, TopicList, TopicRecord, TopicRequest, Trace, TraceList,
-    TraceStage, TrimRequest, UnconvertedRow, UpcastSpec, UsageList, Verdict, VerifiedRecord, VerifyRecord, VersionInfo,
-    VersionSwitch, WatchRecord, Watched, WithoutRequest, from_base64, heartbeat, to_base64, whole_bytes,
+    ClusterReport, CodeSource, Collection, CollectionChanged, CollectionList, CollectionRules, CommandOutcome,
+    CommandReply, CommandSpec, CommandUsage, CommitRequest, ConfirmedReopenRequest, ConnectedClients, Consistency,
+    ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord, ConsumerRemoved,
+    ConsumerUsage, ConversionControlled, ConversionRecord, ConversionRequest, CopiedSnapshot, CopyRecord,
+    DifferenceRecord, DifferenceSpec, Document, DocumentHow, DocumentList, DocumentParameters, DocumentReadParameters,
+    DocumentValue, DocumentWrite, DocumentWrites, DocumentWritten, DocumentsParameters, DowncastSpec, DryRun,
+    EntriesParameters, ErrorInfo, ErrorList, EventRecord, EventsParameters, ExtendedManifest, ExtendedPlanRequest,
+    FailedTimers, FeedSwitched, FinalizeRequest, FollowedRow, Forecast, HERE_HEADER, HandoverDecided, HandoverRecord,
+    HandoverRequest, HandoverStepName, Health, HealthCode, HealthFinding, HealthReport, HealthSeverity, IndexRecord,
+    IndexRowsParameters, IndexSpec, InternalCommands, InvalidConsistency, Latency, LevelAhead, LevelDecided, LevelInfo,
+    LevelKnown, LevelRaised, LineageRecord, LinkedVersion, Manifest, ManifestError, Member, MemberHealth, MemberList,
+    MemberMetrics, MemberRequest, MemberUpdated, MembersCaution, MembersDryRun, MembersRequest, MembersStep,
+    MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
+    MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec, ModuleStored,
+    MoveRecord, MoveSpec, Named, NodeProblem, NodeReadiness, OtherCluster, PinRequest, PlaintextClient, PlanRequest,
+    Planned, QueryOutcome, QueryReply, RECORD_BATCH_MEDIA_TYPE, RESTORED_FROM_HEADER, RaiseRequest, RangeDigest,
+    RangeParameters, Readiness, RecordBatch, RefusedList, RefusedRecord, RehearsalRecord, RehearsalRequest,
+    RelatedCluster, RemovalRequest, RemovedAt, ReopenRequest, ReportedProblem, RevertCause, RevertRecord,
+    RevertRequest, RevertStage, RevertedAt, Role, RoleList, RoleRecord, RoleRequest, Row, RowAnswer, RowChange,
+    RowChangesParameters, Rows, RowsParameters, SEQUENCE_HEADER, SESSION_HEADER, STREAM_END_HEADER, STREAM_FROM_HEADER,
+    STREAM_START_HEADER, SUCCESSORS_HEADER, SchemaSpec, ServedBy, SessionOpened, SettingChanged, SettingList,
+    SettingRecord, SettingRequest, SkipDecided, SkipRequest, SkippedEntry, SkippedList, SnapshotFile, SnapshotRecord,
+    Stage, StageName, Status, StatusDetails, StepAhead, StepRequest, StepTaken, StreamList, StreamRecord, StreamSpec,
+    StreamTrimmed, TRACE_HEADER, TRACEPARENT_HEADER, TableList, TablePurged, TableSpec, TakeoverList, TakeoverRecord,
+    TakeoverRequest, TimerBacklog, TimerKeys, TimerUsage, TimersParameters, TimersResolved, TlsInfo, TlsRequest,
+    TokenCreated, TokenList, TokenRecord, TokenRequest, TopicChanged, TopicList, TopicRecord, TopicRequest, Trace,
+    TraceList, TraceStage, TrimRequest, UnconvertedRow, UpcastSpec, UsageList, Verdict, VerifiedRecord, VerifyRecord,
+    VersionInfo, VersionSwitch, WatchRecord, Watched, WithoutRequest, from_base64, heartbeat, to_base64, whole_bytes,
+};
+pub use v1::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
+pub use v1::{
+    ExtendedMigrationRequest, MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts,
+    MigrationTargetCounts, MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
 };
 
 // The names of release 0.2.0.
+pub use v1::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};
 #[doc(hidden)]
 #[deprecated(note = "use the new name of this type")]
 pub use v1::{
@@ -55,3 +62,6 @@ pub use v1::{
     ConversionControlled as ConversionSteered, MemberUpdated as MemberNoted, MembersDryRun as MembersOutlook,
     MigrationControlled as MigrationSteered, TokenCreated as TokenMade,
 };
+pub use v1::{JournalChanged, JournalList, JournalRecord};
+pub use v1::{LookupSpec, MappingSpec, MigrationMove, TableRules};
+pub use v1::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};

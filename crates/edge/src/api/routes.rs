@@ -4,7 +4,7 @@
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Consistency, Problem};
-use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send};
+use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send, Vouch};
 use utoipa::OpenApi;
 
 use super::openapi::{self, docs, errors};
@@ -13,8 +13,11 @@ use crate::cluster::{copies, entries, health, level, metrics, settings, snapshot
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::kafka::topic_routes;
-use crate::migration::{handover, migrations, takeovers};
+use crate::kafka::{redirect, topic_routes};
+use crate::migration::export;
+use crate::migration::handover::{lineage, reports, take_back};
+use crate::migration::topics as topic_migrations;
+use crate::migration::{handover, journals, migrations, takeovers};
 use crate::routing::cutover_redirect;
 use crate::security::audit::Operation;
 use crate::security::route_permission::RoutePermission::{
@@ -74,6 +77,7 @@ routes! {
     get "/v1/apps/{app}/tables/{table}/changes" => table_feed::follow, Within(Read, "{app}", "{table}");
     put "/v1/apps/{app}/tables/{table}/changes" => table_feed::switch_on, Audited(&Within(Read, "{app}", "{table}"), Operation::EnableFeed);
     get "/v1/apps/{app}/tables/{table}/digest" => tables::digest, Within(Read, "{app}", "{table}");
+    get "/v1/apps/{app}/tables/{table}/export" => export::rows, Within(Read, "{app}", "{table}");
     get "/v1/apps/{app}/tables/{table}/indexes/{index}/rows" => indexes::rows, Within(Read, "{app}", "{table}");
     get "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     get "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
@@ -111,9 +115,19 @@ routes! {
     get "/v1/errors/{code}" => errors::show, Public;
     get "/v1/handover" => handover::show, To(See);
     post "/v1/handover" => handover::step, To(Operate);
+    get "/v1/handover/brokers" => redirect::brokers, To(See);
     get "/v1/handover/carried" => handover::client_state, To(Operate);
+    post "/v1/handover/forget" => lineage::forget, To(Operate);
+    get "/v1/handover/lineage" => lineage::show, To(See);
     post "/v1/handover/reopen" => handover::reopen, To(Operate);
+    post "/v1/handover/reports" => reports::exchange, To(Operate);
+    post "/v1/handover/take-back" => take_back::plan, To(Vouch);
+    post "/v1/handover/topics" => topic_migrations::page, To(Operate);
     get "/v1/health" => health::show, To(See);
+    get "/v1/journals" => journals::list, To(See);
+    post "/v1/journals/{app}/pages" => journals::page, Within(Read, "{app}", "_journal");
+    delete "/v1/journals/{app}/readers/{cluster}" => journals::remove_reader, To(Operate);
+    put "/v1/journals/{app}/readers/{cluster}" => journals::add_reader, To(Operate);
     get "/v1/level" => level::show, To(See);
     post "/v1/level/hold" => level::hold, Audited(&To(Operate), Operation::HoldLevel);
     post "/v1/level/raise" => level::raise, Audited(&To(Operate), Operation::RaiseLevel);
@@ -124,7 +138,9 @@ routes! {
     post "/v1/members/{member}" => members::update, Audited(&To(Operate), Operation::UpdateMember);
     get "/v1/migrations" => migrations::list, To(See);
     post "/v1/migrations" => migrations::plan, To(Operate);
+    get "/v1/migrations/{migration}" => migrations::show, To(See);
     post "/v1/migrations/{migration}" => migrations::control, To(Operate);
+    post "/v1/migrations/{migration}/resynchronize" => migrations::resynchronize, To(Operate);
     post "/v1/migrations/{migration}/rows" => migrations::send_rows, To(Operate);
     put "/v1/modules/{module}" => modules::store, To(Change);
     get "/v1/openapi.json" => openapi::show, Public;
@@ -149,12 +165,16 @@ routes! {
     post "/v1/streams/{stream}/trim" => streams::trim, Audited(&To(Operate), Operation::TrimStream);
     get "/v1/takeovers" => takeovers::list, To(See);
     post "/v1/takeovers" => takeovers::plan, To(Administer);
+    post "/v1/takeovers/dry-run" => takeovers::dry_run, To(Administer);
+    post "/v1/takeovers/{takeover}/finalize" => lineage::finalize, To(Operate);
     post "/v1/takeovers/{takeover}/force" => takeovers::force, To(Administer);
+    post "/v1/takeovers/{takeover}/revert" => lineage::revert, To(Administer);
     get "/v1/tls" => tls::show, To(See);
     post "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
     get "/v1/tokens" => tokens::list, To(Administer);
     post "/v1/tokens" => tokens::create, To(Administer);
     delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);
+    post "/v1/topic-migrations" => topic_migrations::plan, To(Operate);
     get "/v1/topics" => topic_routes::list, To(See);
     post "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");
     patch "/v1/topics/{topic}" => topic_routes::alter, With(Manage, "{topic}");

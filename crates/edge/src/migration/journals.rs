@@ -87,7 +87,11 @@ pub(crate) async fn remove_reader(
         PageProblems,
     ),
 )]
-pub(crate) async fn page(api: Api, UrlPath(application): UrlPath<String>, request: Request) -> Result<Vec<u8>, ApiError> {
+pub(crate) async fn page(
+    api: Api,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Vec<u8>, ApiError> {
     let request = api.buffer(request, "a page request").await?;
     let request = PageRequest::from_bytes(&request.body)
         .map_err(|error| ApiError::malformed(format!("the page request cannot be decoded: {error}")))?;

@@ -1,7 +1,11 @@
 //! Migration from another cluster, and the cutover between two clusters.
 
+mod details;
+pub(crate) mod export;
 pub(crate) mod handover;
+pub(crate) mod journals;
 pub(crate) mod migrations;
 mod remote;
 mod service;
 pub(crate) mod takeovers;
+pub(crate) mod topics;

@@ -11,13 +11,14 @@ use crate::routing::proxy::{self, Upstream};
 use crate::routing::router::Router;
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 17] = [
+const LOCAL_PATHS: [&str; 19] = [
     "copies",
     "docs",
     "entries",
     "errors",
     "handover",
     "health",
+    "journals",
     "level",
     "members",
     "migrations",
@@ -26,6 +27,7 @@ const LOCAL_PATHS: [&str; 17] = [
     "snapshots",
     "status",
     "takeovers",
+    "topic-migrations",
     "traces",
     "verify",
     "watch",

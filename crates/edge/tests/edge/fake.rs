@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use environment::channel::{Notify, Semaphore};
 use machine::manifest::{CommandSpec, TableSpec};
+use machine::migration::model::journal::{PageRequest, SourcePage};
+use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     Application, ApplicationVersion, BatchPage, Body, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId,
     ChangePage, ChangesRequest, ClusterId, Code, Commands, Consistency, Consumer, Consumers, Copies, CopyId,
@@ -526,6 +528,14 @@ impl Reads for Fake {
 
     fn client_state(&self, _: Bytes) -> Pending<'_, Result<machine::ClientStatePage, ReadError>> {
         Box::pin(async { Ok(machine::ClientStatePage::default()) })
+    }
+
+    fn source_page(&self, application: String, _: PageRequest) -> Pending<'_, Result<SourcePage, ReadError>> {
+        Box::pin(async { Err(ReadError::UnknownApplication(application)) })
+    }
+
+    fn topic_page(&self, _: TopicPageRequest) -> Pending<'_, Result<TopicPage, ReadError>> {
+        Box::pin(async { Ok(TopicPage::default()) })
     }
 
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {

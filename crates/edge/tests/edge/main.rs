@@ -29,6 +29,7 @@ mod real_client;
 mod routing;
 mod snapshots;
 mod streams;
+mod takeover_abort;
 mod watch;
 mod workers;
 

@@ -10,8 +10,8 @@ use crate::change::{dispatch, level};
 use crate::state::machine::{Machine, World};
 use crate::state::system::MODULE_TABLE;
 use crate::{
-    Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, Genesis, Index, Level, Module, ModuleChunk,
-    RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
+    Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, DropModule, Genesis, Index, Level, Module,
+    ModuleChunk, RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
 };
 
 impl Machine {
@@ -26,12 +26,7 @@ impl Machine {
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
             Body::RetireVersion(requested) => gc::retire(self.catalog_mut(), index, requested),
-            Body::DropModule(requested) => match gc::may_drop(&self.catalog, time, &requested) {
-                Ok(()) => self
-                    .drop_module(requested.module, world)
-                    .and(Ok(Decision::Done { index }))?,
-                Err(refusal) => refusal,
-            },
+            Body::DropModule(requested) => self.drop_unused_module(index, &requested, world)?,
             Body::PlanApplication(plan) => apps::plan_application(self.catalog_mut(), index, time, plan),
             Body::PlanWithSafeguards(planned) => apps::plan_with_safeguards(self.catalog_mut(), index, time, planned),
             Body::NodeReady(report) => dispatch::node_ready(self.catalog_mut(), index, time, report),
@@ -74,9 +69,13 @@ impl Machine {
             between @ (Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
+            | Body::ControlJournal(_)
+            | Body::MigrateTopics(_)
+            | Body::Replicate(_)
             | Body::ControlMigration(_)
             | Body::HandOver(_)
             | Body::PlanTakeover(_)
+            | Body::StepLineage(_)
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
             elsewhere @ (Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_)) => {
                 return misrouted(&elsewhere);
@@ -92,11 +91,28 @@ impl Machine {
             Body::ImportRows(request) => self.import_rows(index, &request, world)?,
             Body::ImportEvents(request) => self.import_events(index, &request, world),
             Body::ControlMigration(request) => crate::migration::control(self.catalog_mut(), index, request),
+            Body::ControlJournal(request) => self.control_journal(index, request, world)?,
+            Body::Replicate(request) => self.replicate(index, request, world)?,
+            Body::StepLineage(step) => crate::migration::takeover::lineage::apply(self.catalog_mut(), at, step),
+            Body::MigrateTopics(request) => self.migrate_topics(index, request, world)?,
             Body::HandOver(request) => self.hand_over(index, request, world)?,
             Body::PlanTakeover(plan) => crate::migration::takeover::plan(self.catalog_mut(), at, plan),
             Body::StepTakeover(request) => self.step_takeover(index, request, world)?,
             other => return misrouted(&other),
         })
+    }
+
+    fn drop_unused_module(
+        &mut self,
+        index: Index,
+        request: &DropModule,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        if let Err(refusal) = gc::may_drop(&self.catalog, self.position.time, request) {
+            return Ok(refusal);
+        }
+        self.drop_module(request.module, world)?;
+        Ok(Decision::Done { index })
     }
 
     fn apply_genesis(&mut self, index: Index, genesis: Genesis) -> Decision {

@@ -8,6 +8,7 @@ pub(crate) mod requests;
 pub(crate) mod skip;
 #[cfg(test)]
 mod tests;
+mod tracked;
 
 pub use crate::outcome::failure;
 
@@ -28,6 +29,14 @@ impl Machine {
     /// # Errors
     /// Returns [`Stop`]. After a park, the machine and the state are unchanged. After a halt, both are invalid.
     pub fn apply(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
+        if self.catalog.journals.is_empty() {
+            self.apply_entry(index, payload, world)
+        } else {
+            self.apply_tracked(index, payload, world)
+        }
+    }
+
+    fn apply_entry(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
         if let Some(reason) = self.level_unknown(world.level_max) {
             return Err(Stop::Park(reason));
         }
@@ -40,6 +49,7 @@ impl Machine {
         };
         let entry = entry.map_err(|error| Stop::Park(undecodable(index, &error)))?;
         let (by, body) = entry.body.split_requester();
+        let is_tracked = !self.catalog.journals.is_empty();
         self.commands_run.clear();
         self.require(index, &body, world)?;
         if let Body::RunTimers(_) = &body {
@@ -60,6 +70,9 @@ impl Machine {
             self.archive_versions(world)?;
         }
         self.settle_rehearsals(index, world);
+        if !is_tracked && !self.catalog.journals.is_empty() {
+            self.reconcile_journals(index, &*world.txn)?;
+        }
         self.deadline = self.catalog.deadline();
         self.has_incoming_migration = self.catalog.importing_applications().next().is_some();
         self.trail.clear();
@@ -108,6 +121,9 @@ impl Machine {
         }
         if let Body::Kafka(requests) = body {
             self.require_kafka(requests, world)?;
+        }
+        if let Body::Replicate(request) = body {
+            self.require_replication_code(request, world)?;
         }
         if let Body::ImportRows(request) = body {
             self.require_code_for(request.change, world)?;

@@ -59,6 +59,20 @@ impl Machine {
             let failed = crate::tables::timers::list_failed(state, application, start, *limit);
             return (failed.map_err(|error| read_misuse(error.into())), false);
         }
+        if let Read::Scan {
+            table,
+            start,
+            end: None,
+            limit,
+            reverse: false,
+            ..
+        } = read
+            && let Some(name) = table.strip_prefix(EXPIRY)
+            && let Some(id) = (self.catalog.applications.get(application)).and_then(|known| known.tables.get(name))
+        {
+            let expiries = crate::tables::timers::list_expiries(state, application, *id, start, *limit);
+            return (expiries.map_err(|error| read_misuse(error.into())), false);
+        }
         let now = match read {
             // Return the expiry time even if it has passed. The caller has just read the row, and if the row has
             // expired since, the caller would interpret an empty result as "never expires".

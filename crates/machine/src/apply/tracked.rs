@@ -9,7 +9,12 @@ use crate::{Index, Rehearser, Stop};
 impl Machine {
     /// Applies an entry, and then records its changes to the tracked tables.
     #[inline(never)]
-    pub(super) fn apply_tracked(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
+    pub(super) fn apply_tracked(
+        &mut self,
+        index: Index,
+        payload: &[u8],
+        world: &mut World<'_>,
+    ) -> Result<Output, Stop> {
         let catalog = self.catalog.clone();
         let mut tracker = Tracker::new(&mut *world.txn, self.tracking.tables.clone(), &catalog);
         let mut tracked = World {

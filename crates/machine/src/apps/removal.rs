@@ -77,6 +77,11 @@ impl Machine {
         }
         self.drop_indexes_and_feeds(name);
         let mut left = limits::PURGE_ROWS_MAX;
+        // The provenance goes first, because it must not outlive the rows if the application is reinstalled.
+        left -= self.delete_origins(name, left, world)?;
+        if left == 0 {
+            return Ok(Decision::Done { index });
+        }
         for table in self.catalog.tables_of(name) {
             left -= self.delete_rows(table, left, world)?;
             if left == 0 {

@@ -67,6 +67,7 @@ fn forget_oldest(catalog: &mut Catalog) {
         catalog.changes.remove(&oldest);
         catalog.safeguard_states.remove(&oldest);
         catalog.rehearsals.remove(&oldest);
+        catalog.replications.remove(&oldest);
     }
 }
 

@@ -124,7 +124,7 @@ impl Machine {
                 return Ok(Reply { index, outcome });
             }
             SessionLookup::Expired => {
-                let outcome = Outcome::SessionExpired;
+                let outcome = self.unusable_session(idempotency_key.session, request.application);
                 return Ok(Reply { index, outcome });
             }
         };

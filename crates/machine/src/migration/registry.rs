@@ -41,7 +41,7 @@ pub enum Followed {
     Journal,
     /// By reading from the last copied offset.
     ByOffset,
-    /// By copying the current definition again.
+    /// By copying the current definition again when the switch begins.
     Definition,
     /// There are no later changes, because the state is copied after the fence.
     NotNeeded,
@@ -52,7 +52,8 @@ pub enum Followed {
 pub enum Digested {
     /// By the table digests.
     TableDigest,
-    /// By comparing the end of the copy with the source.
+    /// By comparing the end of the copy with the source. For a topic, its definition and the digests of its compacted
+    /// partitions are compared too.
     Offsets,
     /// By comparing the definitions.
     Definition,
@@ -249,3 +250,24 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
     ReservedTable::ClientState | ReservedTable::Origins => &[StateKind::Migrations],
 };
+
+#[cfg(test)]
+mod tests {
+    use super::{Exported, StateKind, Treatment};
+
+    #[test]
+    fn reference_lists_every_kind() {
+        let page = include_str!("../../../../docs/reference/migrated-state.md");
+        let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+        assert_eq!(rows.len(), StateKind::ALL.len());
+        for (row, kind) in rows.into_iter().zip(StateKind::ALL) {
+            assert!(row.starts_with(&format!("| {} |", kind.name())), "{kind:?}: {row}");
+            let (is_local, is_exported) = match kind.treatment() {
+                Treatment::Moved { exported, .. } => (false, exported == Exported::Yes),
+                Treatment::Local(_) => (true, false),
+            };
+            assert_eq!(row.contains("| No: "), is_local, "{row}");
+            assert_eq!(row.ends_with("| Yes |"), is_exported, "{row}");
+        }
+    }
+}

@@ -129,8 +129,12 @@ pub trait Context {
     fn emit(&mut self, stream: &str, key: Option<&[u8]>, value: &[u8]) -> Result<(), Misuse>;
     /// Returns the entry's log time.
     fn time(&self) -> TimeMs;
-    /// Returns the entry's index.
+    /// Returns the entry's index, plus the offset that keeps it from going backwards after a takeover.
     fn index(&self) -> Index;
+    /// Returns the entry's index in this cluster's log, for diagnostics.
+    fn log_index(&self) -> Index {
+        self.index()
+    }
     /// Returns the next number of a pseudorandom sequence, which is seeded by the entry's index and the command's
     /// position in the entry.
     fn random(&mut self) -> u64;

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Pending;
+use crate::migration::model::journal::{PageRequest, SourcePage};
+use crate::migration::model::topics::{TopicPage, TopicPageRequest};
 use crate::{Catalog, ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
 
 /// A read request.
@@ -229,6 +231,10 @@ pub trait Reads: Send + Sync {
     fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>>;
     /// Returns the next page of this node's sessions, consumers and timers, after the given key.
     fn client_state(&self, after: Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>>;
+    /// Reads a page of an application's changes and rows for a verified migration, as of this node's applied index.
+    fn source_page(&self, application: String, request: PageRequest) -> Pending<'_, Result<SourcePage, ReadError>>;
+    /// Reads the state of all plain topics and the requested records, as of this node's applied index.
+    fn topic_page(&self, request: TopicPageRequest) -> Pending<'_, Result<TopicPage, ReadError>>;
     /// Returns the index that a read starting now must reflect to be linearizable. A quorum confirms the index.
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>>;
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied

@@ -7,6 +7,7 @@ use super::effects::Effects;
 use super::sessions::Sessions;
 use super::system::MODULE_TABLE;
 use crate::apps::model::usage::UsageStore;
+use crate::migration::model::journal::Tracking;
 use crate::streams::model::ConsumerStore;
 use crate::{
     Applications, Catalog, Comparison, Consumers, Decision, Index, Level, Offset, Outcome, Rehearser, Reply, Request,
@@ -66,6 +67,7 @@ pub struct Machine {
     pub(crate) consumers: ConsumerStore,
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
+    pub(crate) tracking: Tracking,
     pub(crate) starts: Arc<BTreeMap<String, Offset>>,
     pub(crate) starts_dirty: bool,
     pub(crate) comparison: Arc<Comparison>,

@@ -68,6 +68,9 @@ impl Machine {
                 Ok(extent) => extent,
                 Err((code, reason)) => return Ok(refused(code, reason)),
             };
+            if let Some(refusal) = self.refuse_frozen_trim(&stream) {
+                return Ok(refusal);
+            }
             if wanted > end {
                 let reason = format!("cannot trim stream {stream} to offset {wanted}: the stream ends at offset {end}");
                 return Ok(refused("offset_past_end", reason));

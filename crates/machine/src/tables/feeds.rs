@@ -136,7 +136,9 @@ impl Machine {
         let mut changes = Vec::new();
         for (id, key, row) in effects.writes.all() {
             let (id, key, row) = match expiring_row(key).filter(|_| has_expiry && id == TIMER_TABLE) {
-                Some((table, row_key)) if feeds.contains_key(&table) && effects.writes.get(table, row_key).is_none() => {
+                Some((table, row_key))
+                    if feeds.contains_key(&table) && effects.writes.get(table, row_key).is_none() =>
+                {
                     // Only the expiry time was written.
                     let stored = state.get(table, row_key)?;
                     if stored.is_none() || expiry_of(row.as_ref()) == expiry_of(state.get(id, key)?.as_ref()) {
@@ -154,7 +156,9 @@ impl Machine {
                 continue;
             }
             let expires_at = has_expiry.then(|| {
-                let timer = effects.writes.get(TIMER_TABLE, &key_of(&owner_of_rows(application, id), key));
+                let timer = effects
+                    .writes
+                    .get(TIMER_TABLE, &key_of(&owner_of_rows(application, id), key));
                 // A command that writes a row either sets or clears its expiry time.
                 row.as_ref().and(expiry_of(timer.and_then(Option::as_ref)))
             });

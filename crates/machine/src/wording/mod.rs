@@ -138,7 +138,7 @@ mod tests {
 
     /// The files that format frozen messages.
     const SOURCES: [&str; 14] = [
-        include_str!("../command/context/import.rs"),
+        include_str!("../command/context/import/mod.rs"),
         include_str!("../command/context/moves/mod.rs"),
         include_str!("../outcome/failure/words.rs"),
         include_str!("../apps/model/breaks.rs"),

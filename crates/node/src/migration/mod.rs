@@ -1,15 +1,19 @@
 //! Migration from another cluster: copying data, the cutover, and its rollback.
 
 pub(crate) mod availability;
+pub(crate) mod conclusion;
 pub(crate) mod copy;
 pub(crate) mod deadline_duty;
+pub(crate) mod digest_duty;
 pub(crate) mod fence_duty;
 #[cfg(test)]
 pub(crate) mod mock_cluster;
+pub(crate) mod monitor;
 pub(crate) mod ownership;
 pub(crate) mod remote;
 pub(crate) mod rollback;
 pub(crate) mod takeover;
+pub(crate) mod topics;
 
 use crate::background::NotLeading;
 

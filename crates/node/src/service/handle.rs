@@ -10,6 +10,9 @@ use environment::channel::{Mutex, mpsc, oneshot};
 use environment::timeout;
 use host::Registry;
 use machine::log::codec::Codec;
+use machine::migration::model::assessment::Finding;
+use machine::migration::model::journal::{PageRequest, SourcePage};
+use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
     ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
@@ -28,6 +31,7 @@ use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
 use crate::members::probes::fault_tolerance;
 use crate::metrics::Metrics;
+use crate::migration::takeover::assessment;
 use crate::peer::frames::Kind;
 use crate::peer::messages::Proposed;
 use crate::pipeline::driver::{Admission, Event, LeaderTerm, Replies};
@@ -522,6 +526,14 @@ impl Reads for Handle {
         Box::pin(self.readers.client_state(behind))
     }
 
+    fn source_page(&self, application: String, request: PageRequest) -> Pending<'_, Result<SourcePage, ReadError>> {
+        Box::pin(self.readers.source_page(application, request))
+    }
+
+    fn topic_page(&self, request: TopicPageRequest) -> Pending<'_, Result<TopicPage, ReadError>> {
+        Box::pin(self.readers.topic_page(request))
+    }
+
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
         Box::pin(self.freshness.index())
     }
@@ -595,6 +607,11 @@ impl Streams for Handle {
 }
 
 impl Overview for Handle {
+    fn assess_takeover(&self, plan: machine::PlanTakeover) -> Pending<'_, Result<Vec<Finding>, String>> {
+        let environment = self.leader.environment();
+        Box::pin(assessment::dry_run(environment, self.applied_state.catalog(), plan))
+    }
+
     fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
         Box::pin(self.fault_tolerance_at_leader(plan))
     }
@@ -612,8 +629,7 @@ impl Overview for Handle {
                 caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
             }
         });
-        let mut problems = problems::of(&summary, &self.applied_state.duplicates());
-        problems.extend(self.applied_state.service_fault(&summary.catalog));
+        let problems = problems::of(self, &summary);
         Status {
             node: self.node,
             cluster: self.cluster,
@@ -633,6 +649,11 @@ impl Overview for Handle {
             log_ahead_ms: self.metrics.log_ahead_ms.get(),
             elections: self.metrics.raft.elections.recent_count(self.metrics.clock.now()),
         }
+    }
+
+    fn exchange_reports(&self, sender: ClusterId, report: machine::PeerReport) -> machine::PeerReport {
+        let reports = &self.applied_state.cluster_reports;
+        reports.exchange(sender, report, self.metrics.clock.now())
     }
 
     fn timer_backlog(&self) -> TimerBacklog {

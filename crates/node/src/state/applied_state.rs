@@ -9,6 +9,7 @@ use machine::{
 };
 use parking_lot::{Mutex, RwLock};
 
+use super::cluster_reports::ClusterReports;
 use super::progress::Progress;
 use super::quarantine::truncate_reason;
 
@@ -85,6 +86,8 @@ pub struct AppliedState {
     duplicates: Mutex<DuplicateNodes>,
     /// The reason why no cluster is serving, and this cluster's service state at the time of that finding.
     service_fault: Mutex<Option<(Service, Problem)>>,
+    /// The leader's findings about other clusters, and their reports.
+    pub cluster_reports: ClusterReports,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,

@@ -2,6 +2,7 @@
 
 pub(crate) mod applied_state;
 pub(crate) mod clocks;
+pub(crate) mod cluster_reports;
 pub(crate) mod lifecycle;
 pub(crate) mod progress;
 pub(crate) mod quarantine;

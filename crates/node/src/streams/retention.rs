@@ -63,7 +63,8 @@ impl Duty for Trims {
         let mut starts: BTreeMap<String, Offset> = of_events
             .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
             .collect();
-        for topic in view.catalog().topics.values() {
+        let topics = view.catalog().topics.values();
+        for topic in topics.filter(|topic| !view.catalog().is_topic_frozen(&topic.name)) {
             let start = |stream: String| {
                 let extent = spans.get(&stream)?;
                 let near = |time| self.streams.near(&stream, time);

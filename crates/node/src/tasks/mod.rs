@@ -25,9 +25,12 @@ use crate::members::leadership::LeadershipMonitor;
 use crate::members::registration::Registrar;
 use crate::members::{attributes, departure, discovery, duplicate_detection, fitness_task};
 use crate::metrics::debug_log::{CHANGE, ELECTION};
+use crate::migration::conclusion::{finalize, revert};
 use crate::migration::copy::{Copier, Lags};
+use crate::migration::monitor::Monitor;
 use crate::migration::remote::RemoteClusters;
 use crate::migration::takeover::TakeoverDriver;
+use crate::migration::topics::TopicCopier;
 use crate::migration::{availability, ownership, rollback};
 use crate::security::tls;
 use crate::service::handle::Handle;
@@ -195,7 +198,27 @@ fn start_migration_tasks(node: &Arc<Handle>) {
         lags: lags.clone(),
     };
     spawn_on_leader(node, "migrations", move || copier.run());
+    let topics = TopicCopier {
+        watch: watch(node),
+        commands: node.clone(),
+        reads: node.clone(),
+        lags: lags.clone(),
+    };
+    spawn_on_leader(node, "topic migration", move || topics.run());
+    let monitor = Monitor {
+        watch: watch(node),
+        remote: remote.clone(),
+        reads: node.clone(),
+        lags: lags.clone(),
+    };
+    spawn_on_leader(node, "migration health", move || monitor.run());
+    let (state, clusters, commands) = (watch(node), remote.clone(), node.clone());
+    spawn_on_leader(node, "revert", move || revert::run(state, clusters, commands));
+    let (state, clusters, commands) = (watch(node), remote.clone(), node.clone());
+    spawn_on_leader(node, "finalize", move || finalize::run(state, clusters, commands));
     let driver = TakeoverDriver {
+        reads: node.clone(),
+        streams: node.clone(),
         watch: watch(node),
         remote: remote.clone(),
         commands: node.clone(),

@@ -209,7 +209,9 @@ async fn source_cluster_receives_token_only_after_takeover() {
     assert!(stopped.code == 0 && stopped.err.is_empty(), "{stopped:?}");
     at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
     at_green.ok(&["migrate", "switch", "--from", &from]);
-    at_green.fails(&["migrate", "revert"], "--from-token-file");
+    // The clusters carry out a revert between themselves.
+    at_green.ok(&["migrate", "revert"]);
+    assert!(at_blue.ok(&["audit"]).contains("revert by cluster"));
     // A cluster lists every foreign token that it has rejected.
     let refused = at_blue.ok(&["audit", "--refused", "--here"]);
     assert!(
@@ -217,8 +219,6 @@ async fn source_cluster_receives_token_only_after_takeover() {
         "{refused}"
     );
 
-    at_green.ok(&["migrate", "revert", "--from-token-file", &blue_token]);
-    // Each cluster has now taken over from the other, so each may receive the other's tokens.
     at_blue.ok(&["migrate", "revert"]);
     let finalized = at_green.run(&["migrate", "finalize"]);
     assert!(

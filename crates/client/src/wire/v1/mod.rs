@@ -16,10 +16,15 @@ mod entry;
 mod error;
 mod event;
 mod health;
+mod import;
 mod internal_commands;
+mod journal;
 mod level;
+mod lineage;
 mod manifest;
+mod mapping;
 mod migration;
+mod migration_details;
 mod nested;
 pub(crate) mod record_batch;
 mod rehearsal;
@@ -32,9 +37,11 @@ mod snapshot;
 mod status;
 mod stream;
 mod takeover;
+mod takeover_dry_run;
 mod timer;
 mod tls;
 mod topic;
+mod topic_migration;
 mod trace;
 mod watch;
 
@@ -75,15 +82,26 @@ pub use health::{
     ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
     NodeProblem, Readiness,
 };
+pub use import::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
 pub use internal_commands::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
+pub use journal::{JournalChanged, JournalList, JournalRecord};
 pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
+pub use lineage::{
+    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
+    RelatedCluster, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
+};
 pub use manifest::{
     CommandSpec, DifferenceSpec, DowncastSpec, IndexSpec, Manifest, ManifestError, MoveSpec, Named, SchemaSpec,
     StreamSpec, TableList, TableSpec, UpcastSpec,
 };
+pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
 pub use migration::{
     MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
     MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
+};
+pub use migration_details::{
+    ExtendedMigrationRequest, MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts,
+    MigrationTargetCounts, MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
 };
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
@@ -105,9 +123,11 @@ pub use takeover::{
     ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
     ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
+pub use takeover_dry_run::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};
 pub use timer::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
 pub use tls::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
 pub use topic::{TopicChanged, TopicList, TopicRecord, TopicRequest};
+pub use topic_migration::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};
 

@@ -154,12 +154,16 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
     } else {
         Vec::new()
     };
-    api.commit(call.request, body, false, |index| StepResponse {
+    let response = |index: machine::Index| StepResponse {
         change: change.0,
         index: index.0,
         warnings,
-    })
-    .await
+    };
+    let written = api.commit(call.request, body, false, response).await?;
+    if step == Step::Abort && matches!(written, Written::Applied(..)) {
+        super::takeover_abort::confirm(api, change).await?;
+    }
+    Ok(written)
 }
 
 /// Returns the step that a client may request under `name`.

@@ -3,6 +3,7 @@
 mod changes;
 mod commands;
 mod modules;
+mod takeover_abort;
 
 pub(crate) use changes::{StepChange, StepResponse, parse_plan, plan, plan_entry, read_plan, step, step_named};
 pub(crate) use commands::{Command, check_name, check_names, submit};

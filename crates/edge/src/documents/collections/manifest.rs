@@ -4,7 +4,7 @@ use client::wire::{Code, Collection, CollectionRules, IndexSpec, Manifest, Table
 use machine::Catalog;
 use serde_json::json;
 
-use super::{APPLICATION, is_internal_table, permanent_drop};
+use super::{APPLICATION, is_internal_table, migrated, permanent_drop};
 use crate::codes::ApiError;
 use crate::service::Api;
 
@@ -122,5 +122,6 @@ pub(super) fn put_collection(manifest: &mut Manifest, name: &str, rules: &Collec
 
 pub(super) fn remove_collection(manifest: &mut Manifest, name: &str) {
     manifest.tables.retain(|table| table.name != name);
+    manifest.config.remove(&migrated::marker_key(name));
     manifest.config.remove(name);
 }

@@ -6,6 +6,7 @@
 mod builtin;
 mod expiry;
 pub(crate) mod manifest;
+pub(crate) mod migrated;
 pub(crate) mod permanent_drop;
 pub(crate) mod schema;
 pub(crate) mod service;

@@ -4,7 +4,8 @@
 //! another change of the collections came first. It replaces only the module of 0.2.0, so binaries of different releases never
 //! undo each other's upgrade.
 //!
-//! The same task completes [permanent drops](super::permanent_drop).
+//! The same task completes [permanent drops](super::permanent_drop), and drops the collections that a
+//! [migration](super::migrated) has found to be obsolete.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Catalog, Decision, Feature, ModuleChunk};
 
-use super::{APPLICATION, permanent_drop};
+use super::{APPLICATION, migrated, permanent_drop};
 use crate::apps::service::{plan_entry, read_plan};
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -55,10 +56,18 @@ async fn run(api: &Api, documents: &Documents) {
 }
 
 async fn finish_drops(api: &Api) {
-    if !permanent_drop::is_any_pending(&api.cluster.catalog()) || !is_leader(api) {
+    let catalog = api.cluster.catalog();
+    let is_permanent = permanent_drop::is_any_pending(&catalog);
+    if (!is_permanent && migrated::pending(&catalog).is_empty()) || !is_leader(api) {
         return;
     }
-    let finishing = permanent_drop::finish_pending(api);
+    let finishing = async {
+        if is_permanent {
+            permanent_drop::finish_pending(api).await
+        } else {
+            migrated::drop_pending(api).await
+        }
+    };
     if let Ok(Err(error)) = timeout(&api.environment, api.limits.request_time_max, finishing).await {
         tracing::debug!(%error, "cannot complete the drop of a collection; retrying");
     }

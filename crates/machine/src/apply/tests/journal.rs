@@ -60,7 +60,10 @@ fn assert_digest_matches_rows(run: &Run) {
     let table = page(run, JournalPosition::End, Some("")).tables.remove(0).unwrap();
     assert!(table.is_scanned);
     let mut scanned = RowsDigest::default();
-    table.rows.iter().for_each(|(_, row)| scanned.replace(None, Some(row.hash)));
+    table
+        .rows
+        .iter()
+        .for_each(|(_, row)| scanned.replace(None, Some(row.hash)));
     assert_eq!(table.digest, Some(scanned));
 }
 
@@ -81,9 +84,15 @@ fn expiry_change_alone_is_recorded() {
     let changes = page(&run, start, None).changes.into_iter();
     let journaled: Vec<_> = changes.map(|change| change.after.unwrap().image.expires_at).collect();
     assert_eq!(journaled, expected);
-    let feed = run.rows.events.iter().filter(|(name, _)| *name == feed_of("notes", "notes"));
+    let feed = run
+        .rows
+        .events
+        .iter()
+        .filter(|(name, _)| *name == feed_of("notes", "notes"));
     let feed = feed.map(|(_, event)| RowChange::from_bytes(&event.value).unwrap());
-    let feed: Vec<_> = feed.map(|change| (change.document.unwrap(), change.expires_at.unwrap())).collect();
+    let feed: Vec<_> = feed
+        .map(|change| (change.document.unwrap(), change.expires_at.unwrap()))
+        .collect();
     assert_eq!(feed, expected.map(|at| (Bytes::from("one"), at)));
 }
 
@@ -98,7 +107,13 @@ fn backfill_tolerates_concurrent_writes() {
     control(&mut run, JournalStep::AddReader { cluster: READER });
     for round in ["one", "two"] {
         assert!(run.machine.catalog().journals["notes"].needs_backfill);
-        assert_eq!(page(&run, JournalPosition::End, None).tables[0].as_ref().unwrap().digest, None);
+        assert_eq!(
+            page(&run, JournalPosition::End, None).tables[0]
+                .as_ref()
+                .unwrap()
+                .digest,
+            None
+        );
         run.outcome("put", &format!("00001 {round}"));
         run.outcome("put", &format!("z {round}"));
         run.machine.save(&mut run.rows);
@@ -116,7 +131,9 @@ fn large_entry_spans_pages_without_rows() {
     let start = end(&run);
     act(&mut run, |context| {
         let document = vec![b'x'; crate::limits::SOURCE_PAGE_BYTES / 2];
-        [b"a", b"b", b"c"].iter().try_for_each(|key| context.put("notes", *key, &document))
+        [b"a", b"b", b"c"]
+            .iter()
+            .try_for_each(|key| context.put("notes", *key, &document))
     });
     let first = page(&run, start, Some(""));
     assert_eq!((first.changes.len(), first.is_current), (2, false));

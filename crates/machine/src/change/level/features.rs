@@ -71,11 +71,13 @@ pub enum Feature {
     CollectionGrants,
     /// The built-in `documents` module is upgraded, and a change of expiry rules applies to existing documents.
     DocumentsUpgrade,
+    /// Migrations read a journal of all changes, track the origin of each row, and are verified before a switch.
+    VerifiedMigrations,
 }
 
 impl Feature {
     /// All features, ordered by level.
-    pub const ALL: [Feature; 31] = [
+    pub const ALL: [Feature; 32] = [
         Feature::KeptTables,
         Feature::RequestHashes,
         Feature::PanicTexts,
@@ -107,6 +109,7 @@ impl Feature {
         Feature::RehearsedTimers,
         Feature::CollectionGrants,
         Feature::DocumentsUpgrade,
+        Feature::VerifiedMigrations,
     ];
 
     /// Returns the first level that has this feature.
@@ -143,7 +146,8 @@ impl Feature {
             | Feature::HiddenExpiredRows
             | Feature::RehearsedTimers
             | Feature::CollectionGrants
-            | Feature::DocumentsUpgrade => Level(3),
+            | Feature::DocumentsUpgrade
+            | Feature::VerifiedMigrations => Level(3),
         }
     }
 
@@ -202,6 +206,9 @@ impl Feature {
             Feature::CollectionGrants => "write access cannot be limited to individual collections",
             Feature::DocumentsUpgrade => {
                 "documents are deleted at their old expiry time after a collection's expire_after_ms is removed or extended"
+            }
+            Feature::VerifiedMigrations => {
+                "a switch to another cluster is not verified, and its migration can miss deletions and changes of expiry times"
             }
             Feature::Takeovers => {
                 "another cluster cannot take over this cluster's clients, which must be redirected manually"

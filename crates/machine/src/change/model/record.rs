@@ -76,6 +76,13 @@ impl fmt::Display for Subject {
             Subject::Members(Roster { before, after }) => {
                 write!(formatter, "the voters from {} to {}", ids(before), ids(after))
             }
+            Subject::Migration(migration) if migration.plan.is_for_topics() => {
+                write!(
+                    formatter,
+                    "the plain topics from cluster {}",
+                    migration.plan.cluster.name()
+                )
+            }
             Subject::Migration(migration) => {
                 let plan = &migration.plan;
                 let tables: Vec<&str> = plan.tables.iter().map(|table| table.to.as_str()).collect();

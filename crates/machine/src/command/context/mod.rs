@@ -6,6 +6,7 @@ pub(crate) mod expiry;
 mod import;
 mod indexes;
 mod moves;
+mod replicated;
 pub(crate) mod timer_version;
 mod timers;
 
@@ -582,6 +583,14 @@ impl Context for CommandContext<'_> {
     }
 
     fn index(&self) -> Index {
+        if self.writes_allowed {
+            self.tables.catalog.command_index(self.index)
+        } else {
+            self.tables.catalog.query_index(self.index)
+        }
+    }
+
+    fn log_index(&self) -> Index {
         self.index
     }
 

@@ -7,6 +7,10 @@ use super::{
 };
 use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
+use crate::migration::model::journal::ControlJournal;
+use crate::migration::model::lineage::LineageStep;
+use crate::migration::model::replication::Replicate;
+use crate::migration::model::topics::MigrateTopics;
 use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeSetting, ControlConversion, ControlMigration, ConvertRows,
     DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow,
@@ -205,6 +209,14 @@ kinds! {
     54 CleanTopics(body: operation::Cleaning) [MayUseReserve, Since(Feature::Topics)];
     /// Retries or cancels failed timers.
     55 ResolveTimers(body: ResolveTimers) [Since(Feature::FailedTimers)];
+    /// Adds or removes a reader of an application's journal, or backfills its table digests.
+    56 ControlJournal(body: ControlJournal) [MayUseReserve, Since(Feature::VerifiedMigrations)];
+    /// Plans or advances a verified migration.
+    57 Replicate(body: Replicate) [Since(Feature::VerifiedMigrations)];
+    /// Plans or advances a migration of plain topics.
+    58 MigrateTopics(body: MigrateTopics) [Since(Feature::VerifiedMigrations)];
+    /// Reverts or finalizes a takeover, or updates the record of a related cluster.
+    59 StepLineage(body: LineageStep) [MayUseReserve, Since(Feature::VerifiedMigrations)];
 }
 
 impl Body {

@@ -149,11 +149,25 @@ pub(crate) fn one_of_each() -> Vec<Body> {
 }
 
 fn of_level_3() -> Vec<Body> {
-    vec![Body::ResolveTimers(crate::ResolveTimers {
-        application: "ledger".into(),
-        action: crate::TimerAction::Cancel,
-        keys: vec![Bytes::from_static(b"ada")],
-    })]
+    use crate::migration::model::journal::{ControlJournal, JournalStep};
+    vec![
+        Body::ResolveTimers(crate::ResolveTimers {
+            application: "ledger".into(),
+            action: crate::TimerAction::Cancel,
+            keys: vec![Bytes::from_static(b"ada")],
+        }),
+        Body::StepLineage(crate::migration::model::lineage::LineageStep::Forget { cluster: ClusterId(5) }),
+        Body::MigrateTopics(crate::migration::model::topics::MigrateTopics::Update {
+            change: crate::ChangeId(3),
+            sequence: 1,
+            updates: vec![crate::migration::model::topics::TopicUpdate::Delete { topic: "orders".into() }],
+            expected: Some((crate::Index(9), 7)),
+        }),
+        Body::ControlJournal(ControlJournal {
+            application: "ledger".into(),
+            step: JournalStep::AddReader { cluster: ClusterId(5) },
+        }),
+    ]
 }
 
 fn of_upgrades(node: NodeId) -> Vec<Body> {

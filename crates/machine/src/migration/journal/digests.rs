@@ -46,7 +46,10 @@ impl Machine {
         let mut tables = TrackedTables::new();
         for name in self.catalog.journals.keys() {
             let ids = self.catalog.applications.get(name).into_iter();
-            tables.extend(ids.flat_map(|known| known.tables.values()).map(|id| (*id, name.clone())));
+            tables.extend(
+                ids.flat_map(|known| known.tables.values())
+                    .map(|id| (*id, name.clone())),
+            );
         }
         if tables != *self.tracking.tables {
             let mut digests = BTreeMap::new();

@@ -89,7 +89,8 @@ impl Machine {
                 }
                 let max = limits::SUCCESSORS_MAX;
                 if readers.is_some_and(|readers| readers.len() >= max) {
-                    let reason = format!("{max} clusters already read the journal of {application}: remove unused readers");
+                    let reason =
+                        format!("{max} clusters already read the journal of {application}: remove unused readers");
                     return Ok(refused("migration_invalid", reason));
                 }
                 let reader = JournalReader {
@@ -133,7 +134,12 @@ impl Machine {
                     is_last: position + 1 == changes.len(),
                 };
                 self.trail.clear();
-                self.emit(&stream, (Some(&change.key), &record.to_bytes()), EVENT_VERSION_FIRST, txn);
+                self.emit(
+                    &stream,
+                    (Some(&change.key), &record.to_bytes()),
+                    EVENT_VERSION_FIRST,
+                    txn,
+                );
                 self.position.digest.chain(&self.trail);
             }
         }

@@ -1,4 +1,10 @@
 //! The stored types of cluster migration, as they appear in entries and in the catalog.
 
+pub mod assessment;
 pub(crate) mod cutover;
 pub(crate) mod import;
+pub mod journal;
+pub mod lineage;
+pub mod mapping;
+pub mod replication;
+pub mod topics;

@@ -1,5 +1,6 @@
 //! Actions that are checked against grants, and the action that each kind of entry requires.
 
+use crate::migration::model::lineage::LineageStep;
 use crate::{Action, Body, Catalog, ChangeId, HandoverStep, Right, Subject};
 
 impl<'a> Action<'a> {
@@ -42,13 +43,8 @@ impl Body {
             Body::RemoveConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
-            Body::HandOver(requested) => match requested.step {
-                // After these steps, clients' credentials are forwarded to the other cluster.
-                HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Action::to(Right::Vouch),
-                HandoverStep::Lift { .. } | HandoverStep::Reopen | HandoverStep::Announce { .. } => {
-                    Action::to(Right::Operate)
-                }
-            },
+            Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
+            Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
             // Entries that clients never request are internal to the members, and require `operate` as well.
@@ -84,8 +80,20 @@ impl Body {
             | Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ControlMigration(_)
+            | Body::StepLineage(_)
             | Body::ImportEvents(_)
+            | Body::ControlJournal(_)
+            | Body::MigrateTopics(_)
+            | Body::Replicate(_)
             | Body::StepTakeover(_) => Action::to(Right::Operate),
         }
+    }
+}
+
+fn required_right(step: &HandoverStep) -> Right {
+    match step {
+        // After these steps, clients' credentials are forwarded to the other cluster.
+        HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Right::Vouch,
+        HandoverStep::Lift { .. } | HandoverStep::Reopen | HandoverStep::Announce { .. } => Right::Operate,
     }
 }

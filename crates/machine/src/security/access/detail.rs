@@ -1,5 +1,6 @@
 //! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
+use crate::migration::model::replication::Replicate;
 use crate::{Body, Catalog, ChangeAccess, Security, TokenId};
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
@@ -34,7 +35,9 @@ impl Body {
                 let (action, keys) = (request.action.name(), request.keys.len());
                 format!("{} {action} {keys}", request.application)
             }
-            Body::PlanMigration(plan) => plan.application.clone(),
+            Body::PlanMigration(plan) | Body::Replicate(Replicate::Plan { plan, .. }) => plan.application.clone(),
+            Body::ControlJournal(request) => request.application.clone(),
+            Body::StepLineage(step) => step.detail(),
             Body::ChangeAccess(requested) => requested.detail(),
             Body::ChangeTopic(requested) => requested.detail(),
             Body::PlanSecurity(plan) => security(&catalog.cluster.security, &plan.security),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{change, grant};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::tables::model::json::quoted;
-use crate::{Action, Digest, Grant, NodeId, Right, TimeMs, limits, record};
+use crate::{Action, ClusterId, Digest, Grant, NodeId, Right, TimeMs, limits, record};
 
 /// The principal name of a client that presents no credentials.
 pub const ANONYMOUS: &str = "anonymous";
@@ -31,7 +31,20 @@ record!(Caller {
     owner
 });
 
+/// The value of [`Caller::owner`] that marks [`Caller::reverting`]. No node has this id.
+const REVERTING: NodeId = NodeId(0);
+
 impl Caller {
+    /// Returns the principal that plans a takeover on behalf of `successor`, where an administrator has requested a
+    /// revert. It has every right, and no credential authenticates it. It must not be used below level 3.
+    #[must_use]
+    pub fn reverting(successor: ClusterId) -> Caller {
+        Caller {
+            owner: Some(REVERTING),
+            ..Caller::named(format!("revert by cluster {}", successor.name()))
+        }
+    }
+
     /// Returns the approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         16 + self.name.len() + self.groups.iter().map(|group| group.len() + 2).sum::<usize>()
@@ -251,6 +264,9 @@ impl Access {
         };
         if caller.token.is_some_and(|token| !self.tokens.contains_key(&token)) {
             return Verdict::Revoked;
+        }
+        if caller.owner == Some(REVERTING) {
+            return Verdict::Owner;
         }
         if caller.owner.is_some() {
             return if self.has_administrator() && !self.reclaimed {

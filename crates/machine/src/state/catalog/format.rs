@@ -93,6 +93,11 @@ const PARTS: &[Part] = &[
     contract_field!(internal),
     field!(archived),
     GROUP,
+    field!(journals),
+    field!(replications),
+    field!(origins),
+    field!(lineage),
+    field!(topic_copies),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -58,7 +58,20 @@ impl Catalog {
     }
 }
 
+impl HistoryId {
+    /// Returns whether a session's id is in the range from which this history counts.
+    pub(crate) fn may_have_opened(self, session: SessionId) -> bool {
+        let start = xxh3_64(&self.0.to_le_bytes());
+        session.0 >= SESSION_RANGE && session.0.wrapping_sub(start) % SESSION_RANGE < 1 << INDEX_BITS
+    }
+}
+
 impl ClusterId {
+    /// Returns whether a session's id is one that this cluster assigns at level 2.
+    pub(crate) fn may_have_opened(self, session: SessionId) -> bool {
+        session.0 >> INDEX_BITS == self.session_prefix()
+    }
+
     /// Returns the id of a cluster that is restored from a backup of this one. It is never zero, and its level-2
     /// session ids differ from this cluster's.
     #[must_use]

@@ -13,6 +13,10 @@ mod section;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::{Topic, replies_of};
+use crate::migration::model::journal::{Journal, journal_of};
+use crate::migration::model::lineage::Lineage;
+use crate::migration::model::replication::{Origin, Replication};
+use crate::migration::model::topics::TopicCopies;
 use crate::tables::model::timers::failed_timers_of;
 use crate::{
     AUDIT_STREAM, Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest,
@@ -77,6 +81,16 @@ pub struct Catalog {
     pub topics: Section<BTreeMap<String, Topic>>,
     /// Summaries of the versions that were moved out of `applications` and `contracts`, by application.
     pub archived: Section<BTreeMap<String, ArchiveSummary>>,
+    /// The journals of the applications that take part in a verified migration.
+    pub journals: Section<BTreeMap<String, Journal>>,
+    /// The additional state of verified migrations, by change.
+    pub replications: Section<BTreeMap<ChangeId, Replication>>,
+    /// The sources from which verified migrations have copied rows, by the first such change.
+    pub origins: Section<BTreeMap<ChangeId, Origin>>,
+    /// The cluster's origin, and its relations to the clusters that served its clients before.
+    pub lineage: Section<Lineage>,
+    /// The plain topics that were copied from other clusters, and the state of the last topic migration.
+    pub topic_copies: Section<TopicCopies>,
 }
 
 /// The metadata that all Raft groups of a cluster share.
@@ -270,6 +284,9 @@ impl Catalog {
         }
         if self.applications.contains_key(application) && stream == replies_of(application) {
             return self.has(Feature::Topics);
+        }
+        if self.journals.contains_key(application) && stream == journal_of(application) {
+            return true;
         }
         let mut feeds = self.feeds.get(application).into_iter().flat_map(BTreeMap::values);
         if feeds.any(|feed| feed_of(application, &feed.table) == stream) {

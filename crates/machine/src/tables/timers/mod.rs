@@ -5,6 +5,7 @@
 //! sees its timers as the table [`TIMERS`]. Row expiries are stored as timers too, but they delete a row instead of
 //! running a command.
 
+mod expiries;
 mod failed;
 mod holds;
 mod postponed;
@@ -20,6 +21,7 @@ use crate::state::machine::{Machine, World};
 use crate::{Feature, Outcome, Request, Row, Stop, TableId, TimeMs};
 use queue::{due, due_of_applications};
 
+pub(crate) use expiries::list_expiries;
 pub use failed::FAILED_TIMERS;
 pub(crate) use failed::{has_failed, list_failed, with_failure};
 

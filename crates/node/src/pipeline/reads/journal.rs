@@ -19,7 +19,10 @@ impl Reader {
         } else {
             match self.streams.read(&stream, offsets.start, SOURCE_PAGE_BYTES) {
                 Err(store::streams::Error::Trimmed { .. }) => None,
-                page => Some(self.map_stream_result(&stream, page)?.map_or_else(Vec::new, |page| page.events)),
+                page => Some(
+                    self.map_stream_result(&stream, page)?
+                        .map_or_else(Vec::new, |page| page.events),
+                ),
             }
         };
         pending.finish(events.as_deref(), &mut self.converter)

@@ -1,6 +1,8 @@
 //! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads.
 
 mod changes;
+mod journal;
+mod topics;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,6 +13,8 @@ use bytes::Bytes;
 use environment::channel::{mpsc, oneshot};
 use environment::{Environment, timeout};
 use host::{Host, Registry};
+use machine::migration::model::journal::{PageRequest, SourcePage};
+use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, Event, EventPage,
     Fetched, Index, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
@@ -47,6 +51,8 @@ enum Job {
     Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
     Fetch(String, Offset, usize, ReplySender<Fetched>),
     Changes(ChangesRequest, ReplySender<ChangePage>),
+    SourcePage(String, PageRequest, ReplySender<SourcePage>),
+    TopicPage(TopicPageRequest, ReplySender<TopicPage>),
     ClientState(Bytes, ReplySender<ClientStatePage>),
 }
 
@@ -206,6 +212,23 @@ impl Readers {
         self.dispatch(|reply| Job::ClientState(after, reply)).await
     }
 
+    /// Reads a page of an application's changes and rows for a verified migration.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn source_page(&self, application: String, request: PageRequest) -> Result<SourcePage, ReadError> {
+        self.dispatch_with_code(|reply| Job::SourcePage(application.clone(), request.clone(), reply))
+            .await
+    }
+
+    /// Reads a page of the plain topics for a topic migration.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn topic_page(&self, request: TopicPageRequest) -> Result<TopicPage, ReadError> {
+        self.dispatch(|reply| Job::TopicPage(request, reply)).await
+    }
+
     /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
     /// compiling. The read then waits for it and retries once.
     async fn dispatch_with_code<T>(&self, job: impl Fn(ReplySender<T>) -> Job) -> Result<T, ReadError> {
@@ -248,6 +271,12 @@ impl Reader {
                 Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
                 Job::ClientState(after, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.client_state(&after))))
+                }
+                Job::SourcePage(application, request, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.source_page(&application, &request))));
+                }
+                Job::TopicPage(request, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.topic_page(&request))))
                 }
                 Job::Changes(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.changes(&wanted)))),
                 Job::Fetch(stream, from, bytes_max, reply) => {

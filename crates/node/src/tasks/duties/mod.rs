@@ -23,7 +23,7 @@ use crate::maintenance::comparison_duty;
 use crate::members::followers::Followers;
 use crate::members::replacement_duty;
 use crate::metrics::debug_log::CHANGE;
-use crate::migration::{deadline_duty, fence_duty};
+use crate::migration::{deadline_duty, digest_duty, fence_duty};
 use crate::peer::Peers;
 use crate::raft::Group;
 use crate::state::clocks::Clocks;
@@ -41,6 +41,7 @@ pub fn all(trims: Trims, scrub_interval: Duration, started: Instant) -> Vec<Box<
         Box::new(replacement_duty::Members::default()),
         Box::new(garbage_collection::GarbageCollection::default()),
         Box::new(compaction::Cleaner::default()),
+        Box::new(digest_duty::DigestBackfills),
         Box::new(trims),
         Box::new(comparison_duty::Marks::new(scrub_interval, started)),
     ]
@@ -87,7 +88,7 @@ impl DutyLoop {
     async fn propose(&self, Due { body, description }: Due, last_error: &mut String) {
         let is_routine = matches!(
             body,
-            Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
+            Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_) | Body::ControlJournal(_)
         );
         if !is_routine {
             debug!(target: CHANGE, what = description, "proposing a leader action");

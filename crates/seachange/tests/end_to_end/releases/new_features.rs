@@ -69,6 +69,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(timers(cluster)),
     },
     Step {
+        name: "migration",
+        features: &[Feature::VerifiedMigrations],
+        run: |cluster| Box::pin(migrate(cluster)),
+    },
+    Step {
         name: "grants",
         features: &[Feature::CollectionGrants],
         run: |cluster| Box::pin(grant_collection(cluster)),
@@ -148,6 +153,24 @@ async fn timers(cluster: &mut LocalCluster) {
         .is_empty()
     {}
     ok(program(), cluster, &["app", "timers", "retry", "alarm", "2"]);
+}
+
+/// Copies an application from another cluster, and starts a journal of the ledger.
+async fn migrate(cluster: &mut LocalCluster) {
+    let environment = environment::real::environment();
+    let source = start_cluster(program(), 1, &[], &environment).await;
+    install(program(), &source, "counter-wat");
+    install(program(), cluster, "counter-wat");
+    ok(program(), &source, &["send", "counter", "count", r#""clicks""#]);
+    let from = source.addresses().join(",");
+    ok(
+        program(),
+        cluster,
+        &["migrate", "start", "--from", &from, "--app", "counter"],
+    );
+    source.stop().await;
+    let admin = client::Admin::new(environment, client::Options::new(cluster.addresses())).unwrap();
+    admin.add_journal_reader("ledger", "a1").await.unwrap();
 }
 
 async fn grant_collection(cluster: &mut LocalCluster) {

@@ -180,7 +180,10 @@ impl Mapping {
         }
         let part = |one: MappedMove<'m>| {
             let program = one.direction.document.as_ref();
-            (one.target, program.and_then(|program| patch_of(self, one, program, key)))
+            (
+                one.target,
+                program.and_then(|program| patch_of(self, one, program, key)),
+            )
         };
         self.moves_from(table).map(part).collect()
     }
