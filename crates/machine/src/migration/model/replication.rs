@@ -114,10 +114,14 @@ impl Replication {
 pub struct SourceState {
     /// The digest of the source rows that this cluster has processed, including filtered and skipped ones.
     pub consumed: RowsDigest,
-    /// The number of current source rows for which the mapping produces nothing.
+    /// The number of current source rows for which the mapping produces nothing. A reverse migration counts only the
+    /// rows that it has read, so this and `skipped` are lower bounds there.
     pub filtered: u64,
     /// The number of current source rows that an operator has skipped.
     pub skipped: u64,
+    /// The number of changes for which a reverse migration could not find the local rows that corresponded to the
+    /// previous source row. Such rows may remain with outdated contents.
+    pub untraced: u64,
     /// The number of rows and changes that a program, a move or a shape conversion has transformed.
     pub transformed: u64,
     /// The number of times that a failed row has been retried.
@@ -141,6 +145,7 @@ record!(SourceState {
     consumed,
     filtered,
     skipped,
+    untraced,
     transformed,
     retried,
     space,

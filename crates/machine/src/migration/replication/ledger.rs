@@ -9,7 +9,7 @@ use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::Patch;
 use crate::state::system::{ORIGIN_TABLE, decode};
 use crate::tables::model::indexes::bounds::prefix_range;
-use crate::{ChangeId, StateError, StateRead, TableId, limits, record, variants};
+use crate::{ChangeId, Index, StateError, StateRead, TableId, limits, record, variants};
 
 /// A source row or a local row, identified by its space and its key.
 pub(super) type RowId = (u64, Bytes);
@@ -70,10 +70,14 @@ pub(super) enum Status {
     Pending,
     Copied,
     Filtered,
-    /// An operator skipped the row. It is retried when it changes, or when the rules no longer have this hash. In a
-    /// reverse migration, `rules` is the index of the switch instead.
+    /// An operator skipped the row. It is retried when it changes, or when the rules no longer have this hash.
     Skipped {
         rules: u64,
+    },
+    /// The row was filtered or skipped by the reverse migration that follows the switch at this index.
+    LeftOut {
+        switch: Option<Index>,
+        is_skipped: bool,
     },
 }
 variants!(Status {
@@ -81,6 +85,7 @@ variants!(Status {
     2 Copied {},
     3 Filtered {},
     4 Skipped { rules },
+    5 LeftOut { switch, is_skipped },
 });
 
 /// A local row, or a part of one, that a source row maps to.

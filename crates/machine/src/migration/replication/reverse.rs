@@ -1,17 +1,23 @@
-//! Maps the rows of a reverse migration. It needs no provenance, because each change includes the previous row.
+//! Maps the rows of a reverse migration, which has no provenance.
 //!
-//! If a table's keys change, its skipped rows are recorded, because their outputs may belong to other rows.
+//! The local rows that correspond to a source row need not be its outputs: before the switch, the source row may have
+//! been derived from them instead. If a table retains its keys, they are the rows with the same key. Otherwise, they are
+//! presumed to be the outputs of the previous row, and the change counts as untraced if that finds nothing.
+//!
+//! Filtered and skipped rows are recorded, because they are known to have no local rows.
 
 use bytes::Bytes;
 
 use super::batch::{Batch, Fault, Update, UpdateCause};
 use super::ledger::{Output, SourceRecord, Status};
 use super::sources::Claim;
-use crate::StateError;
+use super::targets::has_expired;
 use crate::migration::model::journal::SourceRow;
+use crate::migration::model::mapping::Patch;
+use crate::{MoveProgram, StateError};
 
 impl Batch<'_> {
-    /// Replaces the outputs of each previous row with the outputs of the current one.
+    /// Replaces the local rows that correspond to each source row with the outputs of its current state.
     pub(super) fn replace_outputs(&mut self, updates: &[Update]) -> Result<(), Fault> {
         let mut claims = Vec::with_capacity(updates.len());
         // Whether each claim needs a key that no other row has.
@@ -20,12 +26,18 @@ impl Batch<'_> {
             let pass = self.pass;
             let changes_keys = pass.state.mapping.changes_keys(&pass.plan.tables[*position], *position);
             let hash = |row: &Option<SourceRow>| row.as_ref().map(|row| row.hash);
+            let status = self.record(&pass.source_id(*position, key))?.source.take();
+            let status = status.map(|source| source.status);
             let (old_outputs, after) = match cause {
                 UpdateCause::Changed { before, after } => {
                     self.counters(*position).0.consumed.replace(hash(before), hash(after));
-                    let was_skipped = changes_keys && self.forget_skip(*position, key)?;
-                    let before = before.as_ref().filter(|_| !was_skipped);
-                    (self.previous_outputs(*position, key, before)?, after.as_ref())
+                    let was_left_out = self.uncount(*position, status, before.is_some());
+                    let old_outputs = match before {
+                        _ if !changes_keys => self.possible_outputs(*position, key),
+                        Some(before) if !was_left_out => self.previous_outputs(*position, key, before)?,
+                        Some(_) | None => Vec::new(),
+                    };
+                    (old_outputs, after.as_ref())
                 }
                 UpdateCause::Scanned { row, .. } => {
                     self.counters(*position).0.consumed.replace(None, hash(row));
@@ -36,22 +48,11 @@ impl Batch<'_> {
             };
             let first_claim = claims.len();
             if self.take_skip(*position, key) {
-                let (source, progress) = self.counters(*position);
-                source.skipped += 1;
-                progress.left_out += 1;
-                if changes_keys {
-                    let status = self.skipped_status();
-                    self.record(&pass.source_id(*position, key))?.source = Some(SourceRecord {
-                        status,
-                        ..SourceRecord::default()
-                    });
-                }
+                self.leave_out(*position, key, true)?;
             } else if let Some(after) = after
                 && !self.map_row(*position, key, &after.image, &[], &mut claims)?
             {
-                let (source, progress) = self.counters(*position);
-                source.filtered += 1;
-                progress.left_out += 1;
+                self.leave_out(*position, key, false)?;
             }
             let is_new = |claim: &Claim| changes_keys && !old_outputs.iter().any(|old| claim.output.replaces(old));
             are_new.extend(claims[first_claim..].iter().map(is_new));
@@ -70,47 +71,58 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Returns the status of the rows that this migration skips. The reverse migrations after later switches share the
-    /// records, and ignore this status.
-    fn skipped_status(&self) -> Status {
-        let rules = self.pass.plan.since.map_or(0, |since| since.0);
-        Status::Skipped { rules }
+    /// Counts and records a skipped or filtered row.
+    fn leave_out(&mut self, position: usize, key: &Bytes, is_skipped: bool) -> Result<(), StateError> {
+        let (source, progress) = self.counters(position);
+        source.skipped += u64::from(is_skipped);
+        source.filtered += u64::from(!is_skipped);
+        progress.left_out += 1;
+        let (id, switch) = (self.pass.source_id(position, key), self.pass.plan.since);
+        self.record(&id)?.source = Some(SourceRecord {
+            status: Status::LeftOut { switch, is_skipped },
+            ..SourceRecord::default()
+        });
+        Ok(())
     }
 
-    /// Removes the record of a skipped row. Returns whether this migration had skipped it.
-    fn forget_skip(&mut self, position: usize, key: &Bytes) -> Result<bool, StateError> {
-        let (id, status) = (self.pass.source_id(position, key), self.skipped_status());
-        let was_skipped = self.record(&id)?.source.take().is_some_and(|it| it.status == status);
-        let source = &mut self.counters(position).0;
-        source.skipped = source.skipped.saturating_sub(was_skipped.into());
-        Ok(was_skipped)
-    }
-
-    fn previous_outputs(
-        &mut self,
-        position: usize,
-        key: &Bytes,
-        before: Option<&SourceRow>,
-    ) -> Result<Vec<Output>, Fault> {
-        let Some(before) = before else {
-            return Ok(Vec::new());
+    /// Removes a changed row from the counts. Returns whether this migration had left it out. The reverse migrations
+    /// after other switches share the records.
+    fn uncount(&mut self, position: usize, status: Option<Status>, existed: bool) -> bool {
+        let Some(Status::LeftOut { switch, is_skipped }) = status else {
+            return false;
         };
+        // A scan counts anew, and does not remove the record of a filtered row that the source has deleted.
+        let is_counted = switch == self.pass.plan.since && (existed || is_skipped);
+        let source = &mut self.counters(position).0;
+        source.skipped = source.skipped.saturating_sub(u64::from(is_counted && is_skipped));
+        source.filtered = source.filtered.saturating_sub(u64::from(is_counted && !is_skipped));
+        is_counted
+    }
+
+    /// Returns the outputs of a row before its change. Counts the change as untraced if there are none, or if one of
+    /// them does not exist here.
+    fn previous_outputs(&mut self, position: usize, key: &Bytes, before: &SourceRow) -> Result<Vec<Output>, Fault> {
         let mut claims: Vec<Claim> = Vec::new();
         let transformed = self.counters(position).0.transformed;
-        let mapped = self.map_row(position, key, &before.image, &[], &mut claims);
+        let mut is_traced = match self.map_row(position, key, &before.image, &[], &mut claims) {
+            Ok(has_output) => has_output,
+            Err(Fault::Stuck(..)) => false,
+            Err(stop @ Fault::Stop(_)) => return Err(stop),
+        };
+        // Other parts can be empty, and can outlive their row.
+        let creates_row = |patch: &Patch| patch.is_only_part || matches!(patch.program, MoveProgram::Keep { .. });
+        for Claim { output, mapped, .. } in &claims {
+            if output.patch.as_ref().is_none_or(creates_row) && !has_expired(&mapped.image, self.pass.time) {
+                is_traced &= self.was_stored(&output.row, position, key)?;
+            }
+        }
         let source = &mut self.counters(position).0;
         source.transformed = transformed;
-        match mapped {
-            Ok(true) => {}
-            Ok(false) => source.filtered = source.filtered.saturating_sub(1),
-            // The row has no outputs, because the operator skipped it when it arrived.
-            Err(Fault::Stuck(..)) => source.skipped = source.skipped.saturating_sub(1),
-            Err(stop @ Fault::Stop(_)) => return Err(stop),
-        }
+        source.untraced += u64::from(!is_traced);
         Ok(claims.into_iter().map(|claim| claim.output).collect())
     }
 
-    /// Returns every output that a row can have in a table that can be scanned again, and so does not change keys.
+    /// Returns every output that a row can have in a table that does not change keys.
     fn possible_outputs(&self, position: usize, key: &Bytes) -> Vec<Output> {
         let state = &self.pass.state;
         let parts = state.mapping.parts_of(&self.pass.plan.tables[position].to, key);

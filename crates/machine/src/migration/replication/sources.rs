@@ -287,7 +287,7 @@ impl Batch<'_> {
             match status {
                 Status::Filtered => counters.filtered = counters.filtered.saturating_add_signed(step),
                 Status::Skipped { .. } => counters.skipped = counters.skipped.saturating_add_signed(step),
-                Status::Pending | Status::Copied => {}
+                Status::Pending | Status::Copied | Status::LeftOut { .. } => {}
             }
         }
         source.status = status;

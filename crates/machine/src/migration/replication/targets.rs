@@ -110,6 +110,11 @@ impl Batch<'_> {
         Ok(())
     }
 
+    /// Returns whether a local row existed before the batch.
+    pub(super) fn was_stored(&mut self, id: &RowId, position: usize, key: &Bytes) -> Result<bool, StateError> {
+        Ok(self.local_row(id, position, key)?.stored.is_some())
+    }
+
     /// Fails if a claim would replace an existing row. A reverse migration has no owners, so it calls this for each
     /// output that a source row did not have before.
     pub(super) fn require_vacant(&mut self, claim: &Claim) -> Result<(), Fault> {

@@ -38,6 +38,24 @@ fn filtered_rows_are_counted_and_removed() {
 }
 
 #[test]
+fn filter_removes_own_rows_after_a_revert() {
+    let mut pair = with_rows(&[r#"a "odd""#]);
+    with_filter(&mut pair);
+    pair.migrate(true);
+    pair.switch();
+    pair.mapping = Mapping::default();
+    pair.migrate(true);
+    write(&mut pair.source, &["b 2", "c 4"]);
+    pair.catch_up();
+    pair.switch();
+    with_filter(&mut pair);
+    pair.migrate(true);
+    write(&mut pair.source, &["a 0", "b gone", "c 6"]);
+    pair.catch_up();
+    assert_eq!((pair.verified().len(), pair.state().sources[0].filtered), (0, 2));
+}
+
+#[test]
 fn new_filter_retains_earlier_copies() {
     let mut pair = with_rows(&[r#"a "odd""#, "b 2", "c 4", "d 6"]);
     pair.migrate(false);

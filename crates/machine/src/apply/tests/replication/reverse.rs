@@ -1,6 +1,7 @@
 //! Tests of the migrations that follow a successor, so that a takeover can be reverted.
 
 use super::*;
+use crate::migration::model::mapping::TableMapping;
 
 /// Returns a pair whose target has handed over to its source, and follows it.
 fn switched(mirrors_source: bool) -> Pair {
@@ -186,4 +187,71 @@ fn extended_row_regains_its_parts() {
     act(&mut pair.source, |it| it.put(EXPIRES, b"a", b"900000"));
     pair.catch_up();
     assert_eq!(pair.verified()[0], r#"a {"n":1,"color":"red"} @900000"#);
+}
+
+/// Returns a pair that has switched with these rows, and follows its successor with these rules.
+fn switched_with(rows: &[&str], program: &str, filter: &str, map: &str) -> Pair {
+    let mut pair = with_rows(rows);
+    pair.migrate(true);
+    pair.switch();
+    pair.tables[0].program = program.into();
+    pair.mapping.tables = vec![TableMapping {
+        filter: filter.into(),
+        map: map.into(),
+        ..TableMapping::default()
+    }];
+    pair.migrate(true);
+    pair
+}
+
+#[test]
+fn second_switch_restores_no_filtered_rows() {
+    let mut pair = with_rows(&[r#"a "odd""#]);
+    pair.mapping.tables = vec![TableMapping {
+        filter: "odd".into(),
+        ..TableMapping::default()
+    }];
+    pair.migrate(true);
+    for rows in [&["b 2", "c 4", "d 6"][..], &["a 0", "b gone", "c 8"]] {
+        pair.switch();
+        reverse_mapping(&mut pair);
+        pair.migrate(true);
+        write(&mut pair.source, rows);
+        pair.catch_up();
+    }
+    assert_eq!(pair.verified(), ["d 6"]);
+    assert_eq!(pair.state().sources[0].filtered, 2);
+    write(&mut pair.source, &["a 2", "c gone", "d gone"]);
+    pair.catch_up();
+    assert_eq!((pair.verified().len(), pair.state().sources[0].filtered), (0, 1));
+}
+
+#[test]
+fn row_without_output_loses_its_counterpart() {
+    // The first program outputs null for these rows, and the second one fails on them.
+    for program in ["ref", "strict"] {
+        let mut pair = switched_with(&[r#"a {"bad":1}"#, r#"b {"bad":2}"#, "c 3"], program, "", "");
+        write(&mut pair.source, &["a gone", r#"b {"bad":3}"#]);
+        pair.catch_up();
+        if pair.stuck().is_some() {
+            pair.resume(true);
+        }
+        assert_eq!(pair.verified(), ["c 3"], "{program}");
+        let source = &pair.state().sources[0];
+        assert_eq!((source.filtered + source.skipped, source.untraced), (1, 0));
+    }
+}
+
+#[test]
+fn unknown_counterpart_is_counted() {
+    let rows = [r#"a {"to":"a"}"#, r#"b {"to":"x","odd":1}"#, r#"c {"to":"c","odd":2}"#];
+    let mut pair = switched_with(&rows, "", "odd", "rekey");
+    // The filter rejects `a`, and the map does not lead back to `b`. This migration has filtered `d` itself.
+    let steps = [("c gone", 0), ("d 4", 0), ("d gone", 0), ("a gone", 1), ("b gone", 2)];
+    for (row, untraced) in steps {
+        write(&mut pair.source, &[row]);
+        pair.catch_up();
+        assert_eq!(pair.state().sources[0].untraced, untraced, "{row}");
+    }
+    assert_eq!(pair.verified(), rows[..2]);
 }
