@@ -41,14 +41,15 @@ pub(super) fn adapt_reader(program: &mut String) {
     }
 }
 
-/// Wraps a map, so that each output inherits the source row's metadata with a different ETag. Files pass unchanged.
+/// Wraps a map, so that each output inherits the source row's metadata. The state machine then replaces the ETag of a
+/// changed document. Files pass unchanged.
 fn adapt_map(map: &str) -> String {
     format!(
         ".document as $row | if $row.value then {{key, document}} else {UNWRAP} | ({map}\n) \
          | def pointers: map(\"/document\" + (if startswith(\"/\") then . else \
            \"/\" + (split(\"~\") | join(\"~0\") | split(\"/\") | join(\"~1\")) end)); \
          if type == \"object\" and .document != null then \
-           .document = $row + {{document: .document, etag: ($row.etag + \"x\")}} \
+           .document = $row + {{document: .document}} \
            | (if .fields then .fields |= pointers else . end) | (if .except then .except |= pointers else . end) \
          else . end end"
     )

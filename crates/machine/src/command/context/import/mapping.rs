@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::RowName;
 use super::programs::{Output, key_of};
+use super::{RowName, metadata};
 use crate::command::context::CommandContext;
 use crate::command::context::moves::{is_echo, program_input, run_query};
 use crate::migration::model::journal::RowImage;
@@ -29,7 +29,10 @@ impl CommandContext<'_> {
         if table.spec.to.is_empty() {
             return Ok(rows);
         }
-        for output in self.run_programs(table, key, row, looked_up)? {
+        for mut output in self.run_programs(table, key, row, looked_up)? {
+            if output.shape.is_none() && output.patch.is_none() && self.has_collections() {
+                output.document = metadata::complete_output(output.document, &row.document);
+            }
             if !mapping.consumes(output.table) {
                 rows.push(self.in_target_shape(output)?);
             } else if output.patch.is_some() {

@@ -1,6 +1,7 @@
 //! Imports a row from another cluster by writing it as an application command would.
 
 mod mapping;
+mod metadata;
 mod patch;
 mod programs;
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::RowName;
+use super::{RowName, metadata};
 use crate::command::context::CommandContext;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{MappedRow, Patch, PatchedRow};
@@ -61,8 +61,12 @@ impl CommandContext<'_> {
             }
             image => image.map(|image| image.document),
         };
-        let document = part.map(|part| &part.document[..]);
-        let mut document = self.combine(name, &patch.program, document, existing.as_deref())?;
+        let input = part.map(|part| &part.document[..]);
+        let mut document = self.combine(name, &patch.program, input, existing.as_deref())?;
+        if self.has_collections() {
+            let origin = input.or(existing.as_deref()).unwrap_or_default();
+            document = document.and_then(|row| metadata::complete_patched(row, origin));
+        }
         let is_main = matches!(patch.program, MoveProgram::Keep { .. });
         let lacks_main_part = patch.has_main_part
             && if is_main {
