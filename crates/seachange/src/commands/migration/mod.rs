@@ -1,5 +1,6 @@
 //! `seachange migrate`: copies data from another cluster, and takes over its clients.
 
+pub(super) mod collections;
 mod compare;
 mod control;
 mod dry_run;

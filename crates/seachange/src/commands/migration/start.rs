@@ -7,7 +7,7 @@ use machine::DOCUMENTS;
 
 use super::remote::Remote;
 use super::source::{self, Source};
-use super::{StartArguments, control, estimate, show};
+use super::{StartArguments, collections, control, estimate, show};
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
 use crate::commands::apps::package::install_transform;
@@ -91,7 +91,7 @@ impl StartArguments {
         }
         let mut planned = Vec::new();
         if !self.app.is_empty() || !self.topics.enabled {
-            planned.push(self.plan(&admin, mapping).await?);
+            planned.push(self.plan(&admin, mapping, &environment).await?);
         }
         if self.topics.enabled {
             planned.push(self.topics.plan(&admin, &self).await?);
@@ -108,7 +108,7 @@ impl StartArguments {
     }
 
     /// Plans the migration of the application, and returns its id.
-    async fn plan(&self, admin: &Admin, mapping: MappingSpec) -> anyhow::Result<u64> {
+    async fn plan(&self, admin: &Admin, mapping: MappingSpec, environment: &Environment) -> anyhow::Result<u64> {
         let table = |name: &String| {
             let (from, to) = name.split_once('=').unwrap_or((name, name));
             MigrationTableSpec {
@@ -136,7 +136,13 @@ impl StartArguments {
         request.mapping = mapping;
         (request.concurrency, request.page_size) = (self.concurrency, self.page_size);
         (request.overwrite, request.accept_restored_source) = (self.overwrite, self.accept_restored_source);
-        match admin.plan_extended_migration(&request).await {
+        let send = || admin.plan_extended_migration(&request);
+        let result = if self.app == DOCUMENTS {
+            collections::retry_after_change(admin, environment, send).await
+        } else {
+            send().await
+        };
+        match result {
             Ok(planned) => Ok(planned.change),
             Err(error) if request != released.into() && is_unknown_field(&error) => {
                 let what = "the cluster in --at runs a release that does not support one of these flags";

@@ -2,8 +2,10 @@
 
 use client::wire::Code;
 use client::{Admin, HttpRequest};
+use environment::Environment;
 
 use crate::commands::demo::tables::report::WritesReport;
+use crate::commands::migration::collections;
 
 /// The path of the collection.
 const COLLECTION: &str = "/v1/collections/manuals";
@@ -17,8 +19,11 @@ fn contents(number: u64) -> String {
     format!("A line of manual {number}\n").repeat(1 + (number * 37 % 1000) as usize)
 }
 
-pub async fn create_collection(admin: &Admin) -> anyhow::Result<()> {
-    admin.http().send(&HttpRequest::put(COLLECTION, "")).await?;
+pub async fn create_collection(admin: &Admin, environment: &Environment) -> anyhow::Result<()> {
+    let request = HttpRequest::put(COLLECTION, "");
+    collections::retry_after_change(admin, environment, || admin.http().send(&request)).await?;
+    // The response can precede the end of the change.
+    collections::wait_for_change(admin, environment).await;
     Ok(())
 }
 

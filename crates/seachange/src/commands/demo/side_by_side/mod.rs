@@ -20,6 +20,7 @@ use super::{NODES, SETTLE, kill_leader, resources};
 use crate::cli::connection::admin_at;
 use crate::cli::output;
 use crate::commands::apps::package::Package;
+use crate::commands::migration::collections;
 use side::Side;
 use topic::Topic;
 use writer::write_until;
@@ -38,7 +39,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     output::progress(format!("importing {count} resources into the first cluster"));
     import(plan.resources, &addresses, environment).await?;
     let admin = admin_at(&addresses, environment)?;
-    files::create_collection(&admin).await?;
+    files::create_collection(&admin, environment).await?;
     let brokers = old.cluster.nodes().iter().filter_map(|node| node.kafka());
     let topic = Topic::create(&admin, brokers.map(str::to_owned).collect(), environment).await?;
 
@@ -73,7 +74,7 @@ async fn start(package: Package, environment: &Environment) -> anyhow::Result<Si
 }
 
 /// Starts the migrations, and waits until they follow live changes. Returns the number of rows written.
-async fn copy(plan: &Plan, old: &Side, new: &Side) -> anyhow::Result<u64> {
+async fn copy(plan: &Plan, old: &Side, new: &Side, environment: &Environment) -> anyhow::Result<u64> {
     for application in ["resources", "documents"] {
         let request = MigrationRequest {
             from: old.cluster.addresses(),
@@ -82,7 +83,7 @@ async fn copy(plan: &Plan, old: &Side, new: &Side) -> anyhow::Result<u64> {
             rows_per_second: plan.rows_per_second,
             ..MigrationRequest::default()
         };
-        new.admin.plan_migration(&request).await?;
+        collections::retry_after_change(&new.admin, environment, || new.admin.plan_migration(&request)).await?;
     }
     let topics = TopicMigrationRequest::new(old.cluster.addresses()).following();
     new.admin.plan_topic_migration(&topics).await?;
@@ -102,7 +103,7 @@ async fn play(
 
     output::progress("copying to the second cluster, which moves the properties into their own table");
     let started = environment.clock.now();
-    let rows = copy(plan, old, new).await?;
+    let rows = copy(plan, old, new, environment).await?;
     scene.record_move(rows, environment.clock.now() - started);
     scene.end_phase("rows are copied to the new cluster");
     kill_leader(&mut new.cluster, environment).await?;
