@@ -4,7 +4,7 @@ use client::{Http, HttpRequest, Options};
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, cluster};
+use crate::binary::{CommandLine, assert_mentions, cluster};
 
 /// A cluster of one node, with its clients.
 struct Side {
@@ -53,6 +53,12 @@ impl Side {
     async fn get(&self, path: &str) -> Value {
         let path = format!("/v1/collections/{path}");
         self.http.get_json(&path).await.unwrap_or(Value::Null)
+    }
+
+    /// Returns the ETag of a document in this cluster.
+    fn etag(&self, collection: &str, id: &str) -> String {
+        let row = self.line.json(&["get", "documents", collection, id, "--here"]);
+        row["document"]["etag"].as_str().unwrap().to_owned()
     }
 }
 
@@ -115,6 +121,7 @@ async fn map_splits_rows_and_follows_lookups() {
         ["--lookup", "orders.buyer=customers:.document.buyer"],
     ];
     green.migrate("start", &blue, &[flags.as_flattened(), &["--follow"]].concat());
+    let (original, mapped) = (blue.etag("orders", "1"), green.etag("orders", "1"));
     blue.put("customers/documents/ada", json!({"name": "Lovelace"})).await;
     let delete = HttpRequest::delete("/v1/collections/orders/documents/2");
     blue.http.send(&delete).await.unwrap();
@@ -129,17 +136,40 @@ async fn map_splits_rows_and_follows_lookups() {
         green.get("orders/documents/1").await,
         json!({"buyer": "ada", "name": "Lovelace"})
     );
+    assert_ne!(green.etag("orders", "1"), mapped);
     assert_eq!(green.get("lines/documents/of-1").await, json!({"items": 2}));
     for absent in ["orders/documents/2", "lines/documents/of-2", "orders/documents/empty"] {
         assert_eq!(green.get(absent).await, Value::Null, "{absent}");
     }
 
     green.put("lines/documents/of-1", json!({"items": 7})).await;
+    green.put("lines/documents/of-9", json!({"items": 9})).await;
     green.line.ok(&["migrate", "revert"]);
     assert_eq!(
         blue.get("orders/documents/1").await,
         json!({"buyer": "ada", "items": 7})
     );
+    assert_ne!(blue.etag("orders", "1"), original);
+    assert_eq!(blue.get("orders/documents/9").await, json!({"items": 9}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_without_inverse_is_named() {
+    let (blue, green) = tokio::join!(Side::start(), Side::start());
+    blue.put("orders/documents/1", json!({"items": 1})).await;
+    let flags = ["--app", "documents", "--follow", "--map", "orders={document}"];
+    let id = green.migrate("start", &blue, &flags)["id"].to_string();
+    let switch = ["migrate", "switch", "--from", &blue.cluster.addresses()[0]];
+    green.line.ok(&["migrate", "pause", &id]);
+    assert_mentions(&green.line.fails(1, &switch), &["migrate resume"]);
+    green.line.ok(&["migrate", "resume", &id]);
+    green.line.ok(&switch);
+    assert!(!green.line.fails(1, &switch).contains("--exclude"));
+
+    let refusal = green.line.fails(1, &["migrate", "revert"]);
+    assert_mentions(&refusal, &["--reverse-map", "--exclude documents.orders"]);
+    let compared = green.line.run(&["migrate", "compare", &id]);
+    assert_mentions(&compared.err, &["unverified: table orders"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

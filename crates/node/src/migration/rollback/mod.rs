@@ -14,6 +14,7 @@ use machine::{Body, Catalog, ChangeId, Commands, Decision, Fence, Index, PlanMig
 use tracing::{info, warn};
 
 use self::reverse::Reversal;
+pub(super) use self::reverse::irreversible_tables;
 use self::transform::Installer;
 use super::Error;
 use super::remote::{RemoteClusters, require_current};

@@ -1,5 +1,7 @@
 //! Derives a reverse migration from the successor's record of the migration that preceded the takeover.
 
+use std::collections::BTreeMap;
+
 use client::wire::{MigrationDetails, MigrationTableRecord, from_base64};
 use machine::log::codec::Codec;
 use machine::migration::model::mapping::Mapping;
@@ -81,6 +83,31 @@ impl Reversal {
             omitted,
         })
     }
+}
+
+/// Returns the successor's tables that `forward` filled and that cannot be replicated back, each with the reason.
+pub(in crate::migration) fn irreversible_tables(forward: &MigrationDetails) -> BTreeMap<String, String> {
+    let mut found = BTreeMap::new();
+    let mut tables: Vec<MigrationTable> = forward.record.tables.iter().map(table_of).collect();
+    let Ok(mut mapping) = mapping_of(forward) else {
+        return found;
+    };
+    let mut is_reversible = |tables: &[MigrationTable], rules: &Mapping| {
+        let Err(reasons) = rules.reverse(tables) else {
+            return true;
+        };
+        for (position, table) in tables.iter().enumerate() {
+            let targets = rules.targets_of(table, position).into_iter().chain([table.to.clone()]);
+            found.extend(targets.map(|target| (target, reasons.join(", and "))));
+        }
+        false
+    };
+    retain(&mut tables, &mut mapping, |table, rules| {
+        is_reversible(std::slice::from_ref(table), rules)
+    });
+    // Tables that are reversible on their own can still share a target.
+    is_reversible(&tables, &mapping);
+    found
 }
 
 fn table_of(record: &MigrationTableRecord) -> MigrationTable {
@@ -239,5 +266,6 @@ mod tests {
         };
         let forward = forward([one_way, TableMapping::default()]);
         assert_eq!(check(&forward, &[]), (vec!["b".to_owned()], false, false));
+        assert_eq!(irreversible_tables(&forward).into_keys().collect::<Vec<_>>(), ["a"]);
     }
 }

@@ -7,11 +7,23 @@ use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 
+/// The checks and guarantees that a destination with release 0.2.0 does not provide.
+const MISSING_CHECKS: [&str; 5] = [
+    "rows and expiry times are not verified with digests (`seachange migrate compare` compares the documents)",
+    "the switch does not report skipped or filtered rows, or rows that exist only at the destination",
+    "changes to collections and applications during the switch are not detected",
+    "context.index() can go backwards",
+    "Kafka clients may not be redirected, and their producer state and group members stay behind",
+];
+
 /// Prints the findings of the cluster that would take over, and fails if it would refuse.
 pub(super) async fn run(admin: &Admin, request: &TakeoverRequest, cluster: &ClusterFlags) -> anyhow::Result<()> {
     let Some(dry_run) = fetch(admin, request).await? else {
+        if !cluster.json {
+            report_missing_checks();
+        }
         let what = "the cluster that would take over does not support a dry run";
-        let remedy = "Upgrade it to release 0.3.0 or later. Nothing was changed.";
+        let remedy = "Upgrade it to release 0.3.0 or later, or switch without one. Nothing was changed.";
         return Err(CliError::failed(what, remedy).with_code(Code::NotFound.name()).into());
     };
     if cluster.json {
@@ -28,11 +40,11 @@ pub(super) async fn run(admin: &Admin, request: &TakeoverRequest, cluster: &Clus
             ["STATUS", "NAME", "FINDING"],
             dry_run.findings.iter().map(row),
         ))?;
-        output::line(if dry_run.can_revert {
-            "The takeover could be reverted."
-        } else {
-            "The takeover could NOT be reverted."
-        })?;
+        if !dry_run.can_revert {
+            output::line("The takeover could NOT be reverted afterwards.")?;
+        } else if dry_run.ready {
+            output::line("The takeover could be reverted afterwards.")?;
+        }
     }
     if dry_run.ready {
         output::progress("The takeover would be accepted. Nothing was changed.");
@@ -56,6 +68,13 @@ pub(super) async fn fetch(admin: &Admin, request: &TakeoverRequest) -> Result<Op
     match admin.dry_run_takeover(request).await {
         Err(error) if matches!(error.code(), Code::NotFound | Code::MethodNotAllowed) => Ok(None),
         result => result.map(Some),
+    }
+}
+
+/// Writes the checks that a destination without dry runs omits to standard error.
+pub(super) fn report_missing_checks() {
+    for check in MISSING_CHECKS {
+        output::progress(format!("unverified: the destination runs release 0.2.0, so {check}"));
     }
 }
 

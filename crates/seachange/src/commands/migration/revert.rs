@@ -146,7 +146,11 @@ impl RevertArguments {
         if is_dry_run {
             return super::dry_run::run(&previous, &request, &self.cluster).await;
         }
+        let is_old_release = !self.cluster.json && matches!(lineage(&previous).await, Ok(None));
         let id = previous.take_over(&request).await?.change;
+        if is_old_release {
+            super::dry_run::report_missing_checks();
+        }
         wait(&previous, id, &self.cluster, &environment).await
     }
 }

@@ -143,7 +143,16 @@ fn describe_verdict(details: &MigrationDetails) -> Option<String> {
     let record = &details.record;
     let Some(verdict) = &details.verdict else {
         let has_source_rows = !record.from.is_empty() && !record.tables.is_empty();
-        return has_source_rows.then(|| "  not verified: a cluster was below level 3 when it started".to_owned());
+        let cause = match details.reverse_since {
+            Some(_) => "it reverses a migration that was not verified",
+            None => "a cluster was below level 3 when it started",
+        };
+        let remedy = if record.follow && !record.stage.is_final() {
+            "; when both clusters are at level 3, you can stop it and start a new one with --overwrite"
+        } else {
+            ""
+        };
+        return has_source_rows.then(|| format!("  not verified: {cause}{remedy}"));
     };
     let index = verdict.index.unwrap_or_default();
     Some(match verdict.state {
@@ -153,6 +162,9 @@ fn describe_verdict(details: &MigrationDetails) -> Option<String> {
             format!("  the digests DIFFER as of source entry {index}: {tables}")
         }
         _ if record.stage.is_final() => "  not verified".to_owned(),
+        _ if record.stage == Stage::Ready => {
+            "  not verified yet; the source may be computing digests, or recomputing expiry times".to_owned()
+        }
         _ => "  not verified yet".to_owned(),
     })
 }

@@ -55,8 +55,8 @@ pub struct TakeoverFlags {
     /// Maximum time for which the other cluster holds requests; it resumes serving if the takeover takes longer
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
-    /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:filtered or
-    /// APP.TABLE:skipped for rows; can be repeated
+    /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:filtered,
+    /// APP.TABLE:skipped or APP.TABLE:untraced for rows; can be repeated
     #[arg(long, alias = "leave", visible_alias = "accept", value_name = "NAME")]
     pub exclude: Vec<String>,
     /// List what would stay behind, change or remain unverified, and change nothing
@@ -97,14 +97,17 @@ impl SwitchArguments {
         }
         // The cluster repeats the checks. The command fetches the findings only to report them.
         let findings = if self.cluster.json {
-            Default::default()
+            Some(Default::default())
         } else {
-            dry_run::fetch(&admin, &request).await?.unwrap_or_default()
+            dry_run::fetch(&admin, &request).await?
         };
         let id = admin.take_over(&request).await?.change;
-        dry_run::report(&findings, &[TakeoverFindingStatus::Waiting]);
+        match &findings {
+            Some(findings) => dry_run::report(findings, &[TakeoverFindingStatus::Waiting]),
+            None => dry_run::report_missing_checks(),
+        }
         wait(&admin, id, &self.cluster, &environment).await?;
-        dry_run::report(&findings, &REPORTED);
+        dry_run::report(&findings.unwrap_or_default(), &REPORTED);
         Ok(())
     }
 }

@@ -200,12 +200,19 @@ fn unverified(assessment: Assessment<'_>, id: ChangeId, migration: &Migration, s
         format!("the source is at level {source}")
     } else if catalog.cluster.level < required {
         format!("the destination is at level {}", catalog.cluster.level)
+    } else if migration.plan.since.is_some() {
+        format!("migration {id} reverses a migration that was not verified")
     } else {
         format!("migration {id} began below level {required}")
     };
+    let remedy = if source.min(catalog.cluster.level) < required {
+        ""
+    } else {
+        ", or stop the migration and start a new one with --overwrite"
+    };
     let message = format!(
         "the rows of {name} are not verified with digests, because {cause}. Rows that exist only at the destination are not \
-         detected, and moves between versions do not run. Use `seachange migrate compare {id}`"
+         detected, and moves between versions do not run. Use `seachange migrate compare {id}`{remedy}"
     );
     findings.push(Finding::new(
         "unverified_rows",

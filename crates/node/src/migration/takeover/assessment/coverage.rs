@@ -9,7 +9,7 @@ use machine::kafka::is_partition;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{AUDIT_STREAM, DOCUMENTS};
 
-use super::{Assessment, Inventory, TOPIC};
+use super::{Assessment, Inventory, TABLE, TOPIC};
 use crate::limits::TAKEOVER_CONCURRENT_READS;
 
 pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding> {
@@ -92,7 +92,7 @@ fn table(assessment: Assessment<'_>, application: &str, table: &str) -> Option<F
     } else {
         format!("table {name} has rows, and the destination's version has no such table")
     };
-    Some(Finding::new("table", FindingStatus::Loss, name, message))
+    Some(Finding::new(TABLE, FindingStatus::Loss, name, message))
 }
 
 fn stream(assessment: Assessment<'_>, stream: &StreamRecord) -> Option<Finding> {

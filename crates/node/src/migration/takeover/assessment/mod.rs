@@ -6,6 +6,7 @@ mod advice;
 mod coverage;
 mod inventory;
 mod manifests;
+mod readiness;
 mod rows;
 
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use machine::{Catalog, Index, Migration, PlanTakeover};
 pub(super) use self::inventory::Inventory;
 use crate::migration::remote::observer;
 
+/// The code of a table that stays behind.
+const TABLE: &str = "table";
 /// The code of a topic that stays behind.
 const TOPIC: &str = "topic";
 
@@ -56,11 +59,13 @@ async fn all_findings(
         plan,
         is_planned: false,
     };
+    if let Some(obstacle) = readiness::wrong_role(assessment) {
+        return Ok(vec![obstacle]);
+    }
     let (inventory, context) = futures::try_join!(assessment.inventory(&source), advice::Context::fetch(&source))?;
-    let obstacle = catalog.takeover_obstacle(plan);
-    let obstacle = obstacle.map(|reason| Finding::new("not_ready", FindingStatus::Blocked, "", reason));
-    let mut findings = Vec::from_iter(obstacle);
+    let mut findings = readiness::obstacles(assessment);
     findings.extend(assessment.findings(&inventory));
+    readiness::explain_irreversible(assessment, &source, &mut findings).await?;
     let advice = advice::findings(assessment, &inventory, &context, &findings);
     findings.extend(advice);
     findings.sort_by_key(|finding| finding.status);

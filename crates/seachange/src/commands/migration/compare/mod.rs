@@ -3,6 +3,8 @@
 mod keys;
 mod verdict;
 
+use std::collections::BTreeSet;
+
 use client::Admin;
 use client::wire::{
     MigrationDetails, MigrationRecord, MigrationTableRecord, MigrationVerdictState, Stage, TOPICS_APPLICATION,
@@ -70,13 +72,31 @@ pub(super) async fn run(
         source: target,
         ..forward
     };
-    for id in reverse {
+    report_one_way_tables(&target.migration(migration.id).await?, &reverse);
+    for id in reverse.iter().map(|back| back.id) {
         output::progress(format!(
             "This cluster has taken over, so its rows are compared through migration {id} of the other cluster."
         ));
         backward.run(id).await?;
     }
     Ok(())
+}
+
+/// Names the tables that `forward` filled, and that none of the `reverse` migrations reads.
+fn report_one_way_tables(forward: &MigrationDetails, reverse: &[MigrationRecord]) {
+    let mut tables: BTreeSet<&String> = forward.targets.iter().map(|target| &target.table).collect();
+    // Only a verified migration lists its targets, and it omits the tables that are imported through a command.
+    let unlisted = (forward.record.tables.iter()).filter(|table| forward.verdict.is_none() || table.command.is_some());
+    tables.extend(unlisted.map(|table| &table.to));
+    for table in reverse.iter().flat_map(|back| &back.tables) {
+        tables.remove(&table.from);
+    }
+    for table in tables {
+        let table = output::one_line(table);
+        output::progress(format!(
+            "unverified: table {table} is not replicated back, so it cannot be compared after the switch"
+        ));
+    }
 }
 
 /// Reports the state of a topic migration, which compares the digests whenever it has caught up.
@@ -94,7 +114,10 @@ fn report_topics(migration: &MigrationRecord, flags: &ClusterFlags) -> anyhow::R
 }
 
 /// Returns the source's migrations that replicate the rows back, if `migration` ended in a switch that can be reverted.
-async fn reverse_migrations(forward: &Comparison<'_>, migration: &MigrationRecord) -> anyhow::Result<Vec<u64>> {
+async fn reverse_migrations(
+    forward: &Comparison<'_>,
+    migration: &MigrationRecord,
+) -> anyhow::Result<Vec<MigrationRecord>> {
     if !migration.follow || migration.ended.is_none() {
         return Ok(Vec::new());
     }
@@ -104,13 +127,13 @@ async fn reverse_migrations(forward: &Comparison<'_>, migration: &MigrationRecor
     }
     let own = forward.target.handover().await?.cluster;
     wait_for_reverse_sync(forward.source, &own, forward.environment).await?;
-    let is_reverse = |back: &&MigrationRecord| {
+    let is_reverse = |back: &MigrationRecord| {
         let returns = |table: &MigrationTableRecord| migration.tables.iter().any(|forth| forth.from == table.to);
         let is_running = back.cluster == own && back.application == migration.application && !back.stage.is_final();
         is_running && back.tables.iter().any(returns)
     };
     let all = forward.source.migrations().await?.migrations;
-    Ok(all.iter().filter(is_reverse).map(|back| back.id).collect())
+    Ok(all.into_iter().filter(is_reverse).collect())
 }
 
 impl Comparison<'_> {
@@ -150,6 +173,11 @@ impl Comparison<'_> {
             let remedy = "Start another migration to copy missing or outdated rows; delete the rows that exist only in this \
                  cluster.";
             return Err(CliError::failed(format!("{count} of {rows} rows differ"), remedy).into());
+        }
+        if !has_ended && super::show::is_stuck(&details) {
+            let what =
+                format!("the comparison is incomplete: migration {id} is blocked by a row that cannot be imported");
+            return Err(CliError::failed(what, format!("See `seachange migrate show {id}`.")).into());
         }
         if totals.tables == 0 && was_equal {
             return self.print(verdict::describe(&details, index));
