@@ -96,9 +96,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::DigestMismatch => "see docs/runbooks/diverged-node.md",
         C::IntegrityProblem => "follow the instructions in the cause, and see the matching runbook in docs/runbooks",
         C::DuplicateNode => "stop the copy immediately, and see docs/runbooks/duplicate-node.md",
-        C::OwnershipUnresolved => {
-            "start the other cluster, or run `seachange migrate reopen --force` if it is permanently lost"
-        }
+        C::OwnershipUnresolved => "follow the instructions in the cause, and see docs/guides/reverting-a-migration.md",
         C::MigrationBlocked => "fix the row or the migration's program, and run `seachange migrate resume`",
         C::SuccessorUnavailable | C::ForwardingFailed => {
             "start the successor, or run `seachange migrate reopen` if it is permanently lost"

@@ -93,6 +93,8 @@ impl Frames {
         if !connection.has_request(&self.server).await || !self.still_has_successor().await {
             return Ok(());
         }
+        // Another cluster at the successor's address must reject the connection, even if the client named no cluster.
+        connection.hello.cluster = Some(fence.to.0);
         let upstream = successor::connect(&self.server.environment, &fence).await?;
         connection.relay(&self.server, upstream).await
     }

@@ -27,6 +27,7 @@ pub(crate) async fn route_to_serving_cluster(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
+    successor::require_intended(&router, request.headers())?;
     if is_local(request.headers()) || !successor::handles(request.uri().path()) {
         return Ok(next.run(request).await);
     }
@@ -106,7 +107,9 @@ pub(crate) async fn up_to_date(router: &Router) -> Result<(), ApiError> {
     }
     tracing::debug!("holding until it is decided which cluster serves");
     let _ = timeout(&router.environment, router.hold_max, router.cluster.decided()).await;
-    if is_behind() {
+    if let Some(reason) = router.unresolved_ownership() {
+        Err(ApiError::new(Code::Unavailable, format!("the read failed: {reason}")))
+    } else if is_behind() {
         Err(ApiError::new(
             Code::Unavailable,
             "it is not yet decided which of two clusters serves, and this cluster's data may be older than what \

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use client::wire::{Code, HERE_HEADER, Problem, SEQUENCE_HEADER, SESSION_HEADER, TRACE_HEADER, TRACEPARENT_HEADER};
 use client::{Begun, Error, Http, HttpRequest, HttpResponse, Lines, Options, Repeat};
 use environment::Environment;
-use machine::{Body, Caller, Catalog, Feature, Requester};
+use machine::{Body, Caller, Catalog, ClusterId, Feature, Requester};
 use serde::de::DeserializeOwned;
 
-use super::proxy::{self, HOPS_HEADER};
+use super::proxy::{self, CLUSTER_HEADER, HOPS_HEADER};
 use crate::codes::ApiError;
 use crate::http::json;
 use crate::principal::{PRINCIPAL_HEADER, principal_of};
@@ -172,10 +172,13 @@ impl Forward {
         let mut headers: Vec<(String, String)> = passed
             .map(|(name, value)| (name.as_str().to_owned(), as_text(value)))
             .collect();
-        headers.push(match to {
-            Destination::Leader => (FORWARDED_HEADER.as_str().to_owned(), "1".to_owned()),
-            Destination::Successor => (HOPS_HEADER.as_str().to_owned(), (self.cluster_hops + 1).to_string()),
-        });
+        match to {
+            Destination::Leader => headers.push((FORWARDED_HEADER.as_str().to_owned(), "1".to_owned())),
+            Destination::Successor(cluster) => headers.extend([
+                (HOPS_HEADER.as_str().to_owned(), (self.cluster_hops + 1).to_string()),
+                (CLUSTER_HEADER.as_str().to_owned(), cluster.name()),
+            ]),
+        }
         if let Some(timings) = &self.trace {
             let trace_context = timings.span_context(&*environment.chance);
             headers.push((TRACE_HEADER.to_owned(), TRACE_REQUESTED_BY_NODE.to_owned()));
@@ -197,7 +200,7 @@ pub(crate) enum Destination {
     /// The leader of this cluster.
     Leader,
     /// A node of the cluster that has taken over. That node routes the write to its own leader.
-    Successor,
+    Successor(ClusterId),
 }
 
 /// Forwards a write once, without retries.

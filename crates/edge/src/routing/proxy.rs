@@ -19,6 +19,9 @@ use crate::principal::PRINCIPAL_HEADER;
 /// consider the other the successor.
 pub(crate) const HOPS_HEADER: HeaderName = HeaderName::from_static("seachange-passed");
 
+/// The header that names the cluster for which a forwarded request is meant. Release 0.2.0 ignores it, and passes it on.
+pub(crate) const CLUSTER_HEADER: HeaderName = HeaderName::from_static("seachange-cluster");
+
 /// The headers that apply to a single connection even if `Connection` does not name them (RFC 9110, section 7.6.1).
 const HOP_BY_HOP_HEADERS: [HeaderName; 6] = [
     header::CONNECTION,
@@ -29,9 +32,10 @@ const HOP_BY_HOP_HEADERS: [HeaderName; 6] = [
     header::UPGRADE,
 ];
 
-/// The headers that identify the caller. They are forwarded even if `Connection` names them: the next node would attribute
-/// a request without a principal to this process, and it must check the token that the principal was sent with.
-const IDENTITY_HEADERS: [HeaderName; 2] = [PRINCIPAL_HEADER, header::AUTHORIZATION];
+/// The headers that identify the caller and the recipient. They are forwarded even if `Connection` names them: the next
+/// node would attribute a request without a principal to this process, and it must check the token that the principal was
+/// sent with.
+const IDENTITY_HEADERS: [HeaderName; 3] = [PRINCIPAL_HEADER, header::AUTHORIZATION, CLUSTER_HEADER];
 
 /// Browser origin headers, which are not forwarded because the proxy has already checked them.
 const ORIGIN_HEADERS: [HeaderName; 3] = [

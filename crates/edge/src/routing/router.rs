@@ -12,7 +12,9 @@ use axum::response::Response;
 use client::wire::{Code, StageName};
 use environment::channel::{OwnedSemaphorePermit, Semaphore};
 use environment::{Environment, Instant, timeout};
-use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
+use machine::{
+    Body, Cluster, Decision, Feature, Fence, NodeId, Pending, ProblemKind, Reply, Request, Serving, SubmitError,
+};
 use tracing::debug;
 
 use super::forward::{self, Destination, Forward, Forwarded};
@@ -124,6 +126,9 @@ impl Router {
                 }
                 self.hold(&mut retry, work.bytes, None).await?;
                 continue;
+            }
+            if let Some(error) = self.served_elsewhere(&work.request).await {
+                return Err(retry.final_error(error));
             }
             debug!(attempt = retry.holds + 1, "submitting on this node");
             work.record_timing(|timings| timings.submitted(self.observer.now()));
@@ -242,6 +247,24 @@ impl Router {
         (!is_own && successor::handles(&request.target)).then(|| fence.clone())
     }
 
+    /// Returns the error for a command that must not be forwarded, although this cluster has handed over.
+    async fn served_elsewhere(&self, request: &Forward) -> Option<ApiError> {
+        let successor = || self.cluster.catalog().cluster.service.successor().map(|fence| fence.to);
+        let is_command =
+            || request.target.starts_with("/v1/apps/") && request.target.split('/').nth(4) == Some("commands");
+        if !request.targets_this_cluster || !is_command() || successor().is_none() {
+            return None;
+        }
+        // A node that is replaying its log may show a handover that has since been reverted.
+        let fresh = timeout(&self.environment, limits::CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
+        let successor = successor().filter(|_| matches!(fresh, Ok(Ok(_))))?.name();
+        let detail = format!(
+            "cluster {successor} has taken over, so this cluster accepts no commands, and nothing was done: omit the \
+             header Seachange-Here to have the request forwarded"
+        );
+        Some(ApiError::new(Code::ServedElsewhere, detail))
+    }
+
     /// Forwards a write to a successor cluster that took over while the write was held. Returns `None` if it should be
     /// retried.
     async fn forward_to_successor(
@@ -252,7 +275,8 @@ impl Router {
     ) -> Result<Option<Response>, ApiError> {
         let address = successor::address(fence, retry.holds);
         debug!(address, "forwarding to the successor cluster");
-        let forwarded = work.forward(&self.environment, Destination::Successor, address).await;
+        let to = Destination::Successor(fence.to);
+        let forwarded = work.forward(&self.environment, to, address).await;
         let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
         if let Some(response) = &mut response {
             // The index refers to the other cluster's log.
@@ -403,9 +427,27 @@ impl Router {
         ApiError::from(SubmitError::NotLeader { leader }).with_leader(address)
     }
 
+    /// Returns why this cluster does not serve after a restore or a recovery, if that is the case.
+    pub fn unresolved_ownership(&self) -> Option<String> {
+        let catalog = self.cluster.catalog();
+        if !matches!(catalog.cluster.service.serving, Serving::Unresolved { .. }) {
+            return None;
+        }
+        let mut problems = self.cluster.status().problems.into_iter();
+        let problem = problems.find(|problem| problem.kind == ProblemKind::OwnershipUnresolved)?;
+        Some(problem.message)
+    }
+
     /// Returns the error for a write for which no leader was found.
     pub fn no_leader(&self) -> ApiError {
-        let detail = if self.cluster.catalog().cluster.service.is_undecided() {
+        if let Some(reason) = self.unresolved_ownership() {
+            return ApiError::new(Code::NoLeader, format!("nothing was done: {reason}"));
+        }
+        let catalog = self.cluster.catalog();
+        let detail = if catalog.cluster.service.successor().is_some() {
+            "another cluster has taken over, and no leader of either cluster accepted the request, so nothing was done: \
+             omit the header Seachange-Here from writes of data; otherwise, `GET /v1/health` shows the cause"
+        } else if catalog.cluster.service.is_undecided() {
             "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
              retry after a pause; if this persists, `GET /v1/status` shows why"
         } else {

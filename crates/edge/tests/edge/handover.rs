@@ -29,9 +29,10 @@ fn set(fake: &Arc<Fake>, serving: Serving) {
     fake.change_with(|state| state.catalog.cluster.service.serving = serving);
 }
 
-/// Returns an old cluster, and the new one to which it has handed over.
+/// Returns blue, and green, to which it has handed over under change 7 at fence 9.
 async fn both_edges() -> (TestEdge, TestEdge) {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
+    new.fake.change_with(|state| state.catalog.cluster.id = GREEN);
     new.fake.put_row("accounts", "ada", "1");
     let index = Index(10);
     let fence = fence(&new);
@@ -57,8 +58,14 @@ async fn requests_are_forwarded_to_successor() {
         "the old cluster should not have the row"
     );
 
+    let command = "/v1/apps/ledger/commands/transfer";
+    let headers = [("seachange-here", "1"), ("content-type", "application/json")];
+    let own = old.http.call("POST", command, &headers, b"{}").await;
+    assert_eq!(own.problem().1, "served_elsewhere");
+
     // Each cluster now considers the other its successor.
-    let (fence, index) = (fence(&old), Index(10));
+    let (mut fence, index) = (fence(&old), Index(10));
+    fence.to = BLUE;
     set(&new.fake, Serving::HandedOver { fence, index });
     for passed in [0, CLUSTER_HOPS_MAX] {
         let passed = passed.to_string();
@@ -68,8 +75,32 @@ async fn requests_are_forwarded_to_successor() {
 }
 
 #[tokio::test]
+async fn only_intended_cluster_accepts_forwarded_requests() {
+    let (old, new) = both_edges().await;
+    new.fake.change_with(|state| state.catalog.cluster.id = ClusterId(3));
+    let (row, command) = (
+        "/v1/apps/ledger/tables/accounts/rows/ada",
+        "/v1/apps/ledger/commands/transfer",
+    );
+    let unavailable = (503, "unavailable".to_owned());
+    assert_eq!(old.http.post(command, "{}").await.problem(), unavailable);
+    let headers = [("seachange-cluster", "3"), ("connection", "seachange-cluster")];
+    assert_eq!(old.http.call("GET", row, &headers, b"").await.problem(), unavailable);
+    let (mut framer, _) = FrameClient::connect(&old.http).await;
+    framer.send(&[(1, FromClient::Submit(submit("transfer", "{}")))]).await;
+    framer.next().await;
+    assert!(new.fake.state.lock().requests.is_empty());
+
+    // The cluster at that address has taken over from the successor.
+    new.fake
+        .change_with(|state| state.catalog.cluster.service.predecessors.insert(GREEN));
+    assert_eq!(old.http.get(row).await.json()["document"], 1);
+}
+
+#[tokio::test]
 async fn held_request_goes_to_serving_cluster() {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
+    new.fake.change_with(|state| state.catalog.cluster.id = GREEN);
     for goes_over in [false, true] {
         let fence = fence(&new);
         set(&old.fake, Serving::Fenced { fence: fence.clone() });
@@ -141,13 +172,6 @@ async fn reverted_handover_does_not_forward_connection() {
 const BLUE: ClusterId = ClusterId(0xc1);
 const GREEN: ClusterId = ClusterId(2);
 
-/// Blue has handed over to green under change 7 at fence 9.
-async fn blue_and_green() -> (TestEdge, TestEdge) {
-    let (blue, green) = both_edges().await;
-    green.fake.change_with(|state| state.catalog.cluster.id = GREEN);
-    (blue, green)
-}
-
 fn takeover(from: ClusterId, stage: Stage, before: Serving) -> Change {
     let plan = PlanTakeover {
         from: Vec::new(),
@@ -194,7 +218,7 @@ async fn request(
 
 #[tokio::test]
 async fn stale_fence_does_not_replace_handover() {
-    let (blue, green) = blue_and_green().await;
+    let (blue, green) = both_edges().await;
     let refused = Err("change_refused".to_owned());
     assert_eq!(request(&blue, &green, "fence", 3, Some(4)).await, refused);
     assert_eq!(request(&blue, &green, "fence", 3, None).await, refused);
@@ -204,7 +228,7 @@ async fn stale_fence_does_not_replace_handover() {
 
 #[tokio::test]
 async fn stale_fence_does_not_stop_serving_cluster() {
-    let (blue, green) = blue_and_green().await;
+    let (blue, green) = both_edges().await;
     // The node has not applied the revert yet when the request arrives.
     blue.fake.change_with(|state| {
         let mut reverted = state.catalog.clone();
@@ -221,7 +245,7 @@ async fn stale_fence_does_not_stop_serving_cluster() {
 
 #[tokio::test]
 async fn recovered_sender_may_reuse_change_id() {
-    let (blue, green) = blue_and_green().await;
+    let (blue, green) = both_edges().await;
     let again = takeover(BLUE, Stage::Preparing, Serving::Here);
     green
         .fake
@@ -239,7 +263,7 @@ async fn recovered_sender_may_reuse_change_id() {
 
 #[tokio::test]
 async fn commit_is_matched_by_its_fence() {
-    let (blue, green) = blue_and_green().await;
+    let (blue, green) = both_edges().await;
     for step in ["commit", "lift"] {
         assert_eq!(request(&blue, &green, step, 12, Some(9)).await, Ok(7));
         assert_eq!(request(&blue, &green, step, 12, Some(8)).await, Ok(12));

@@ -8,9 +8,10 @@ use std::time::Duration;
 use client::Error;
 use client::wire::{Code, HandoverRecord, ServedBy};
 use environment::{Environment, Instant, timeout};
-use machine::{Catalog, Fence, Index, Problem, ProblemKind, Reads};
+use machine::{Catalog, ClusterId, Fence, Index, Problem, ProblemKind, Reads, Serving, Successors};
 use tracing::warn;
 
+use super::ownership::Ownership;
 use super::remote::observer;
 use crate::background::StateWatch;
 
@@ -87,6 +88,14 @@ impl CutoverTimer {
 
 async fn check(environment: &Environment, catalog: &Catalog) -> Finding {
     let service = &catalog.cluster.service;
+    match &service.serving {
+        Serving::Unresolved { pending, own, .. } if *own != catalog.cluster.id => {
+            return check_restored(environment, *own, pending).await;
+        }
+        // The leader records the outcome as soon as the other cluster responds. Until then, the catalog shows the problem.
+        Serving::Unresolved { .. } => return Finding::Served,
+        _ => {}
+    }
     match service.successor() {
         Some(fence) => check_successor(environment, &catalog.cluster.id.name(), fence).await,
         None if service.is_undecided() => Finding::Cutover,
@@ -97,12 +106,32 @@ async fn check(environment: &Environment, catalog: &Catalog) -> Finding {
     }
 }
 
+/// Detects a cluster that has taken over from `origin`, from whose backup this cluster was restored.
+async fn check_restored(environment: &Environment, origin: ClusterId, pending: &Successors) -> Finding {
+    let origin = origin.name();
+    for (other, addresses) in pending {
+        let other = other.name();
+        if let Ok(Ok(record)) = timeout(environment, CHECK_INTERVAL, record_of(environment, &other, addresses)).await
+            && record.cluster == other
+            && Ownership::of(&record, &origin) == Ownership::Serves
+        {
+            return Finding::Unserved(ProblemKind::OwnershipUnresolved.with(format!(
+                "commands are not accepted, because cluster {other} at {} has taken over from cluster {origin}, from \
+                 whose backup this cluster was restored: send the clients to cluster {other}",
+                addresses.join(", ")
+            )));
+        }
+    }
+    Finding::Served
+}
+
 /// Follows the chain of successors, as a forwarded request would, to check that one of them is serving.
 async fn check_successor(environment: &Environment, own: &str, fence: &Fence) -> Finding {
-    let mut addresses = fence.addresses.clone();
+    let (mut expected, mut addresses) = (fence.to.name(), fence.addresses.clone());
     for _ in 0..HOPS_MAX {
-        let record = match handover_record(environment, &addresses).await {
-            Ok(record) => record,
+        let record = match record_of(environment, &expected, &addresses).await {
+            Ok(record) if accepts_requests_for(&record, &expected) => record,
+            Ok(record) => return replaced(&expected, &record.cluster, &addresses),
             // The successor is running. It denies this node access to its state, but may still accept forwarded
             // requests.
             Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
@@ -126,7 +155,7 @@ async fn check_successor(environment: &Environment, own: &str, fence: &Fence) ->
             ServedBy::Itself => return Finding::Served,
             ServedBy::Undecided => return Finding::Cutover,
             ServedBy::Another if record.other.as_deref() == Some(own) => break,
-            ServedBy::Another => addresses = record.addresses,
+            ServedBy::Another => (expected, addresses) = (record.other.unwrap_or_default(), record.addresses),
         }
     }
     Finding::Unserved(
@@ -161,6 +190,32 @@ fn not_taken_over(old: &str, new: &str) -> Finding {
         "no cluster is serving: cluster {old} has handed over to cluster {new}, which has not taken over; run \
              `seachange migrate switch --from OTHER` at cluster {new}"
     )))
+}
+
+fn replaced(expected: &str, found: &str, addresses: &[String]) -> Finding {
+    Finding::Unserved(ProblemKind::SuccessorUnavailable.with(format!(
+        "the successor cluster {expected} is unavailable, and cluster {found} responds at its addresses ({}): start the \
+         successor there; if it is lost, send the clients directly to its replacement, or run `seachange migrate reopen` \
+         if it has none",
+        addresses.join(", ")
+    )))
+}
+
+fn accepts_requests_for(record: &HandoverRecord, cluster: &str) -> bool {
+    record.cluster == cluster || record.predecessors.iter().any(|name| name == cluster)
+}
+
+/// Returns the record of the cluster at `addresses`. If several clusters respond there, `expected` is preferred.
+async fn record_of(environment: &Environment, expected: &str, addresses: &[String]) -> Result<HandoverRecord, Error> {
+    let first = handover_record(environment, addresses).await?;
+    if accepts_requests_for(&first, expected) {
+        return Ok(first);
+    }
+    let requests = Vec::from_iter(addresses.chunks(1).map(|address| handover_record(environment, address)));
+    let responses = futures::future::join_all(requests).await;
+    let mut records = responses.into_iter().flatten();
+    let found = records.find(|record| accepts_requests_for(record, expected));
+    Ok(found.unwrap_or(first))
 }
 
 async fn handover_record(environment: &Environment, addresses: &[String]) -> Result<HandoverRecord, Error> {

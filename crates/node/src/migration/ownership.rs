@@ -119,7 +119,7 @@ impl OwnershipCheck {
 
 /// The other cluster's role, according to its handover record.
 #[derive(Debug, PartialEq, Eq)]
-enum Ownership {
+pub(super) enum Ownership {
     /// The other cluster serves this cluster's clients, or has handed them over to a third cluster.
     Serves,
     DoesNotServe,
@@ -127,7 +127,7 @@ enum Ownership {
 }
 
 impl Ownership {
-    fn of(record: &HandoverRecord, own: &String) -> Ownership {
+    pub(super) fn of(record: &HandoverRecord, own: &String) -> Ownership {
         match record.served_by {
             ServedBy::Undecided => Ownership::Undecided,
             ServedBy::Another if record.other.as_ref() == Some(own) => Ownership::DoesNotServe,

@@ -19,6 +19,8 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
         problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);
+        // The fault includes the other cluster's response, which the catalog lacks.
+        problems.retain(|problem| problem.kind != fault.kind);
         problems.push(fault);
     }
     problems
@@ -67,6 +69,7 @@ pub fn unresolved_ownership(catalog: &Catalog) -> Option<String> {
         .iter()
         .map(|(cluster, addresses)| format!("cluster {} at {}", cluster.name(), addresses.join(", ")))
         .collect();
+    let ids: Vec<String> = pending.keys().map(|cluster| cluster.name()).collect();
     let since = if *own == catalog.cluster.id {
         "entries were lost"
     } else {
@@ -74,9 +77,9 @@ pub fn unresolved_ownership(catalog: &Catalog) -> Option<String> {
     };
     Some(format!(
         "commands are not accepted, because another cluster may have taken over since {since}: waiting for a \
-             response from {}; if it is permanently lost, or this cluster should serve regardless, run `seachange \
-             migrate reopen --force`",
-        others.join(" and ")
+             response from {}; start it or, if it is permanently lost, run `seachange migrate reopen --destroyed {}`",
+        others.join(" and "),
+        ids.join(" --destroyed ")
     ))
 }
 

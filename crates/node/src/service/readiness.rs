@@ -38,11 +38,11 @@ pub async fn obstacle(handle: &Handle) -> Option<NotReady> {
         .or_else(|| diverged(&summary, node).map(NotReady::Diverged))
         .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()).map(NotReady::NotVoter))
         .or_else(|| missing_code(catalog, &handle.registry).map(NotReady::CodeMissing))
-        .or_else(|| problems::unresolved_ownership(catalog).map(NotReady::NotServing))
         .or_else(|| {
             applied_state
                 .service_fault(catalog)
                 .map(|fault| fault.message)
+                .or_else(|| problems::unresolved_ownership(catalog))
                 .map(NotReady::NotServing)
         })
 }

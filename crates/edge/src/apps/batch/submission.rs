@@ -96,7 +96,8 @@ impl Submission {
             let mut ended = match &successor {
                 Some(fence) => {
                     let address = successor::address(fence, retry.holds());
-                    self.forward(&api, None, Destination::Successor, address).await
+                    let to = Destination::Successor(fence.to);
+                    self.forward(&api, None, to, address).await
                 }
                 None => self.submit_locally(&api).await,
             };

@@ -16,7 +16,7 @@ fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin {
     admin.unwrap().here()
 }
 
-async fn until<T>(environment: &Environment, what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+pub(super) async fn until<T>(environment: &Environment, what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
     let found = timeout(environment, WAIT_MAX, async {
         loop {
             match attempt().await {

@@ -280,7 +280,7 @@ async fn recovered_survivor_learns_of_missed_takeover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_before_takeover_needs_forced_reopen() {
-    let (blue, green, _environment) = ledgers(1, 1).await;
+    let (blue, green, environment) = ledgers(1, 1).await;
     let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
     at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
@@ -294,8 +294,12 @@ async fn backup_before_takeover_needs_forced_reopen() {
     at_green.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
     let restored = NodeProcess::start(&position.path().join("restored"), "r", None);
     let line = CommandLine::at(restored.http().to_owned());
-    let wrong = line.error(1, "not_well", &["status", "--check"]);
-    assert!(wrong.contains("seachange migrate reopen --force"), "{wrong}");
+    conclusion::until(&environment, "green's response", async || {
+        let wrong = line.error(1, "not_well", &["status", "--check"]);
+        assert!(!wrong.contains("--force"), "{wrong}");
+        (wrong.contains(&green.addresses()[0]) && !wrong.contains("reopen")).then_some(())
+    })
+    .await;
     let row = ["get", "ledger", "accounts", "alan"];
     let stale = line.ok(&[&row[..], &["--stale"]].concat());
     assert!(stale.contains("1000000"), "from before the switch: {stale}");
