@@ -8,6 +8,7 @@ mod expiry;
 pub(crate) mod manifest;
 pub(crate) mod migrated;
 pub(crate) mod permanent_drop;
+mod removed_index;
 pub(crate) mod schema;
 pub(crate) mod service;
 pub(crate) mod takeover;

@@ -1,7 +1,7 @@
 //! The rules of collections in a takeover.
 
 use client::wire::{ApplicationInfo, Code, CollectionRules, IndexSpec, Manifest};
-use machine::{Catalog, Feature};
+use machine::{Catalog, ChangeId, Feature, MigrationTable};
 
 use super::expiry;
 use super::manifest::{collections_of, put_collection};
@@ -17,6 +17,14 @@ pub(crate) struct Followed {
     pub to: String,
     /// The collection's rules in the source cluster.
     pub rules: CollectionRules,
+}
+
+/// Returns whether migration `id` copies the table at `position` in its plan unchanged. Transformed documents may need
+/// different rules from those at the source.
+pub(crate) fn copies_unchanged(catalog: &Catalog, id: ChangeId, position: usize, table: &MigrationTable) -> bool {
+    let replication = catalog.replications.get(&id);
+    let is_mapped = replication.is_some_and(|it| !it.mapping.rules(position).map.is_empty());
+    !is_mapped && table.program.is_empty() && table.command.is_empty()
 }
 
 /// Prepares the followed collections for a takeover. With `replace`, they get the source's rules.

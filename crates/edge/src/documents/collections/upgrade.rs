@@ -4,8 +4,8 @@
 //! another change of the collections came first. It replaces only the module of 0.2.0, so binaries of different releases never
 //! undo each other's upgrade.
 //!
-//! The same task completes [permanent drops](super::permanent_drop), and drops the collections that a
-//! [migration](super::migrated) has found to be obsolete.
+//! The same task completes [permanent drops](super::permanent_drop), drops the collections that a
+//! [migration](super::migrated) has found to be obsolete, and [removes indexes](super::removed_index) that block one.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Catalog, Decision, Feature, ModuleChunk};
 
+use super::removed_index::RemovedIndexes;
 use super::{APPLICATION, migrated, permanent_drop};
 use crate::apps::service::{plan_entry, read_plan};
 use crate::codes::{self, ApiError};
@@ -37,11 +38,13 @@ pub(crate) fn start(api: &Api) {
 
 async fn run(api: &Api, documents: &Documents) {
     let mut delay = POLL_INTERVAL;
+    let mut removed_indexes = RemovedIndexes::default();
     loop {
         api.environment.sleep(delay).await;
         if !is_due(documents, &api.cluster.catalog()) || !is_leader(api) {
             delay = POLL_INTERVAL;
             finish_drops(api).await;
+            removed_indexes.follow(api).await;
             continue;
         }
         delay = (delay * 2).min(BACKOFF_MAX);
@@ -73,7 +76,7 @@ async fn finish_drops(api: &Api) {
     }
 }
 
-fn is_leader(api: &Api) -> bool {
+pub(super) fn is_leader(api: &Api) -> bool {
     let status = api.cluster.status();
     status.leader == Some(status.node) && status.parked.is_none()
 }
@@ -123,7 +126,7 @@ pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result
     commit(api, plan_entry(plan, safeguards)).await
 }
 
-async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {
+pub(super) async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {
     let decision = api.cluster.propose(body).await;
     if let Decision::Refused { code, reason } = decision? {
         return Err(codes::from_rejection(code, &reason));

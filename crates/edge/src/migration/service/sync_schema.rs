@@ -122,15 +122,13 @@ async fn sync_rules(
     let excludes = |name: &str| takeover.excluded.iter().any(|excluded| excluded == name);
     let (mut is_whole, mut tables) = (false, Vec::new());
     for (id, _, migration) in catalog.migrations_from(takeover.cluster) {
-        let (plan, replication) = (&migration.plan, catalog.replications.get(&id));
+        let plan = &migration.plan;
         if !plan.follow || !catalog.is_builtin_documents(&plan.application) || excludes(&plan.application) {
             continue;
         }
         is_whole |= plan.whole;
         for (position, table) in plan.tables.iter().enumerate() {
-            // Transformed documents may need different rules from those at the source.
-            let is_mapped = replication.is_some_and(|it| !it.mapping.rules(position).map.is_empty());
-            let is_unchanged = !is_mapped && table.program.is_empty() && table.command.is_empty();
+            let is_unchanged = takeover::copies_unchanged(&catalog, id, position, table);
             if is_unchanged && !excludes(&format!("{}.{}", plan.application, table.from)) {
                 tables.push(table);
             }

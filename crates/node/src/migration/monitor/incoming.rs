@@ -17,8 +17,9 @@ pub(crate) fn recorded_problem(catalog: &Catalog, id: ChangeId, migration: &Migr
     let name = describe(id, migration);
     if let Some(row) = migration.tables.iter().find_map(|table| table.stuck.as_ref()) {
         return Some(ProblemKind::MigrationBlocked.with(format!(
-            "{name} is blocked by a row that cannot be imported ({row}): fix the cause, and run `seachange migrate \
-             resume {id}`"
+            "{name} is blocked by a row that cannot be imported ({}): fix the cause, and run `seachange migrate \
+             resume {id}`",
+            row.message()
         )));
     }
     if !migration.source_error.is_empty() {

@@ -223,7 +223,8 @@ fn expired_hold(catalog: &Catalog, takeover: &Takeover) -> String {
     match migrations.find(|(.., migration)| !migration.source_error.is_empty()) {
         Some((id, _, migration)) => format!("migration {id} is blocked: {}", migration.source_error),
         None => "the remaining data was not copied and verified before the hold time expired: see `seachange migrate show`, \
-                 and increase --hold"
+                 and increase --hold; if the source is recomputing expiry times after a rule change, wait until it has \
+                 finished"
             .to_owned(),
     }
 }

@@ -4,6 +4,7 @@ use client::{Admin, Http, HttpRequest, Options};
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
+use super::conclusion::until;
 use super::{POLL_INTERVAL, ledgers, put};
 use crate::binary::{CommandLine, cluster};
 
@@ -81,6 +82,33 @@ async fn different_rules_block_the_switch() {
     line.ok(&["migrate", "revert"]);
     let books: Value = old.get_json("/v1/collections/books").await.unwrap();
     assert_eq!(books["rules"], json!({"versions": 3}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_unique_index_does_not_block() {
+    let [(blue, old), (green, new)] = clusters().await;
+    let (line, from) = (CommandLine::of(&green), &blue.addresses()[0]);
+    let environment = environment::real::environment();
+    let unique = json!({"indexes": [{"name": "title", "fields": ["title"], "unique": true}]});
+    for name in ["books", "notes"] {
+        put(&old, name, unique.clone()).await.unwrap();
+    }
+    line.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
+    for (source, target, name, step) in [
+        (&old, &green, "books", &["migrate", "switch", "--from", from][..]),
+        (&new, &blue, "notes", &["migrate", "revert"][..]),
+    ] {
+        put(source, name, json!({})).await.unwrap();
+        for id in ["a", "b"] {
+            let path = format!("{name}/documents/{id}");
+            put(source, &path, json!({"title": "same"})).await.unwrap();
+        }
+        let target = Admin::new(environment.clone(), Options::new(target.addresses()));
+        let (target, path) = (target.unwrap().here(), format!("/v1/collections/{name}/documents/b"));
+        let copied = async || target.http().get_json::<Value>(&path).await.ok();
+        until(&environment, "the duplicate", copied).await;
+        line.ok(step);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
