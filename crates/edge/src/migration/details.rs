@@ -67,6 +67,7 @@ fn source_counts(table: &MigrationTable, state: &SourceState) -> MigrationSource
     // A table without a target is read only for lookups, so no filter has rejected its rows.
     counts.filtered = if table.to.is_empty() { 0 } else { state.filtered };
     counts.skipped = state.skipped;
+    counts.untraced = state.untraced;
     counts.transformed = state.transformed;
     counts.retried = state.retried;
     counts

@@ -207,6 +207,9 @@ pub struct MigrationSourceCounts {
     pub filtered: u64,
     /// The number of current source rows that an operator has skipped.
     pub skipped: u64,
+    /// The number of changes for which a reverse migration did not find the earlier rows, which may remain outdated.
+    #[serde(default)]
+    pub untraced: u64,
     /// The number of rows and changes that a program, a move or a shape conversion has transformed.
     pub transformed: u64,
     /// The number of times that a failed row has been retried.

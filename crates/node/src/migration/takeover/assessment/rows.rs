@@ -20,6 +20,7 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
         if let Some(replication) = replication {
             findings.extend(verdict(id, &migration.plan.application, &replication.verdict));
             findings.extend(target_only(&migration.plan.application, replication));
+            findings.extend(untraced(migration, replication));
         }
     }
     findings
@@ -54,7 +55,9 @@ fn left_out(migration: &Migration, replication: Option<&Replication>) -> Vec<Fin
             ("skipped_rows", "skipped", skipped),
         ];
         for (code, cause, count) in causes.into_iter().filter(|(.., count)| *count > 0) {
-            let message = format!("{cause} {unit} of table {table} stay behind: {count}");
+            // A reverse migration reads only the rows that have changed since the switch.
+            let bound = migration.plan.since.map_or("", |_| "at least ");
+            let message = format!("{cause} {unit} of table {table} stay behind: {bound}{count}");
             findings
                 .push(Finding::new(code, FindingStatus::Loss, format!("{table}:{cause}"), message).with_count(count));
         }
@@ -66,7 +69,10 @@ fn verdict(id: ChangeId, application: &str, verdict: &ReplicationVerdict) -> Vec
     match verdict {
         ReplicationVerdict::Equal { .. } => Vec::new(),
         ReplicationVerdict::Pending => {
-            let message = format!("migration {id} has not verified the rows of {application} yet");
+            let message = format!(
+                "migration {id} has not verified the rows of {application} yet, possibly because the source is \
+                 recomputing expiry times"
+            );
             vec![Finding::new(
                 "pending_verification",
                 FindingStatus::Waiting,
@@ -86,6 +92,22 @@ fn verdict(id: ChangeId, application: &str, verdict: &ReplicationVerdict) -> Vec
             tables.iter().map(finding).collect()
         }
     }
+}
+
+/// Reports the changes after which a reverse migration may have retained outdated rows.
+fn untraced(migration: &Migration, replication: &Replication) -> Vec<Finding> {
+    let tables = migration.plan.tables.iter().zip(&replication.sources);
+    let tables =
+        tables.map(|(spec, source)| (format!("{}.{}", migration.plan.application, spec.from), source.untraced));
+    let finding = |(table, count): (String, u64)| {
+        let message = format!(
+            "changes of table {table} whose earlier rows were not found at the destination, which may still have \
+             outdated copies: {count}"
+        );
+        let name = format!("{table}:untraced");
+        Finding::new("untraced_rows", FindingStatus::Loss, name, message).with_count(count)
+    };
+    tables.filter(|(_, count)| *count > 0).map(finding).collect()
 }
 
 fn target_only(application: &str, replication: &Replication) -> Vec<Finding> {

@@ -65,6 +65,7 @@ pub(super) fn describe(details: &MigrationDetails, index: u64) -> String {
     for source in &details.sources {
         count(&source.table, source.filtered, "filtered, and not copied");
         count(&source.table, source.skipped, "skipped, and not copied");
+        count(&source.table, source.untraced, "changed, and may have outdated copies");
     }
     for target in &details.targets {
         count(&target.table, target.target_only, "only in the target cluster");
