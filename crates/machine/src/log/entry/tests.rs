@@ -167,6 +167,11 @@ fn of_level_3() -> Vec<Body> {
             application: "ledger".into(),
             step: JournalStep::AddReader { cluster: ClusterId(5) },
         }),
+        Body::Replicate(crate::migration::model::replication::Replicate::Resynchronize {
+            change: crate::ChangeId(3),
+            overwrite: true,
+            accept_restored_source: false,
+        }),
     ]
 }
 
