@@ -32,7 +32,7 @@ impl Preparation {
         catalog: &Catalog,
         source_admin: &Admin,
         cluster: ClusterId,
-        findings: &mut Vec<Finding>,
+        findings: &mut [Finding],
     ) -> Result<Preparation, ApiError> {
         let mut preparation = Preparation::default();
         let new = findings.iter().filter(|finding| finding.code == Finding::NEW_TABLE);

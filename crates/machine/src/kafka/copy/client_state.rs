@@ -3,10 +3,8 @@
 //! The source sends these rows only if the target asks for the keys after [`CLIENT_STATE_PREFIX`], because a target
 //! below level 3 would reject them. The rows refer to topics by the source's ids.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 use crate::kafka::cleaning::Expiry;
 use crate::kafka::rows::Kind;
@@ -104,7 +102,7 @@ impl ApplyContext<'_, '_> {
     /// Deletes the groups and offsets from the period in which this cluster last served. Producers need no deletion,
     /// because they expire in both clusters alike.
     fn delete_outdated_groups(&mut self, catalog: &Catalog) -> Result<(), StateError> {
-        for name in std::mem::replace(&mut self.machine.kafka.groups, Arc::default()).keys() {
+        for name in std::mem::take(&mut self.machine.kafka.groups).keys() {
             self.delete(&Kind::Group.key(&[name.as_bytes()]))?;
         }
         let copies = catalog.topics.keys().filter_map(|name| copy_of(catalog, name));
@@ -115,9 +113,12 @@ impl ApplyContext<'_, '_> {
     }
 
     fn adopt_group(&mut self, catalog: &Catalog, name: &str, mut group: Group) -> Result<(), StateError> {
-        let local = |(stream, metadata): (String, String)| match is_partition(&stream) {
-            true => Some((local_stream(catalog, &stream)?, metadata)),
-            false => Some((stream, metadata)),
+        let local = |(stream, metadata): (String, String)| {
+            if is_partition(&stream) {
+                Some((local_stream(catalog, &stream)?, metadata))
+            } else {
+                Some((stream, metadata))
+            }
         };
         group.metadata = group.metadata.into_iter().filter_map(local).collect();
         self.save_group(name, group, Some(Expiry::RECHECK_MS))
