@@ -103,8 +103,10 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     target.ok(&["migrate", "start", "--from", from, "--app", "alarm", "--follow"]);
 
     let switch = ["migrate", "switch", "--from", from];
-    let refusal = target.fails(1, &switch);
-    assert!(refusal.contains("seachange app timers failed alarm"), "{refusal}");
+    // The list of the checks that 0.2.0 lacks precedes the error.
+    let refusal = target.run(&switch);
+    assert_eq!(refusal.code, 1, "{refusal:?}");
+    assert!(refusal.err.contains("seachange app timers failed alarm"), "{refusal:?}");
     source.ok(&["app", "timers", "cancel", "alarm", "1"]);
     target.ok(&switch);
     green.stop().await;
