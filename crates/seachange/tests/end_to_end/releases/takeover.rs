@@ -106,7 +106,10 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     // The list of the checks that 0.2.0 lacks precedes the error.
     let refusal = target.run(&switch);
     assert_eq!(refusal.code, 1, "{refusal:?}");
-    assert!(refusal.err.contains("seachange app timers failed alarm"), "{refusal:?}");
+    let lines = refusal.err.lines();
+    let error: Vec<_> = lines.skip_while(|line| line.starts_with("unverified: ")).collect();
+    assert!(error.len() == 2 && error[0].starts_with("seachange: "), "{refusal:?}");
+    assert!(error[0].contains("seachange app timers failed alarm"), "{refusal:?}");
     source.ok(&["app", "timers", "cancel", "alarm", "1"]);
     target.ok(&switch);
     green.stop().await;
