@@ -7,7 +7,7 @@ use crate::state::machine::Position;
 use crate::state::system::ReservedTable;
 use crate::{Catalog, ClusterCatalog, Machine};
 
-/// What a migration does with one kind of state.
+/// The handling of one kind of state in a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Treatment {
     /// The state moves to the target cluster.
@@ -21,7 +21,7 @@ pub enum Treatment {
     Local(&'static str),
 }
 
-/// How existing state reaches the target cluster.
+/// The way in which existing state reaches the target cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Copied {
     /// In the scans of a [`SourcePage`](super::model::journal::SourcePage).
@@ -34,7 +34,7 @@ pub enum Copied {
     AtFence,
 }
 
-/// How later changes reach the target cluster.
+/// The way in which later changes reach the target cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Followed {
     /// Through the application's journal.
@@ -47,7 +47,7 @@ pub enum Followed {
     NotNeeded,
 }
 
-/// How the switch verifies the state.
+/// The way in which the switch verifies the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Digested {
     /// By the table digests.

@@ -62,7 +62,7 @@ impl Observed {
         }
         let mut lag = page.gauge(
             "seachange_migration_lag_seconds",
-            "Time by which a migration that follows its source is behind it. Reported only by the leader.",
+            "Replication lag of a migration that follows its source cluster. Reported only by the leader.",
         );
         let lags = self.handle.applied_state.cluster_reports.findings().lags;
         for (id, _, migration) in summary.catalog.migrations().filter(|_| self.handle.group.is_leader()) {

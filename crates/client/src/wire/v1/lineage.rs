@@ -15,7 +15,7 @@ pub struct LineageRecord {
     pub index: u64,
     /// The cluster's id.
     pub cluster: String,
-    /// Whether the cluster's level lets it revert and finalize a takeover by itself.
+    /// Whether the cluster's level supports revert and finalize as single requests.
     pub enabled: bool,
     /// The difference between the index that applications see and the log index.
     pub index_offset: u64,

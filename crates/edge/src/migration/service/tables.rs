@@ -121,7 +121,7 @@ fn add_dropped(
     };
     for space in origin.copied_tables() {
         let is_dropped = !source.tables.contains(&space.from) && tables.iter().all(|table| table.from != space.from);
-        // The effects of a command cannot be taken back.
+        // The effects of a command cannot be reverted.
         if is_dropped && space.command.is_empty() && can_receive(catalog, application, mapping, &space.to) {
             tables.push(MigrationTable {
                 to: space.to.clone(),

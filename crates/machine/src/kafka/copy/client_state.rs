@@ -22,7 +22,7 @@ const BEGIN: u8 = 0;
 const GROUP: u8 = 1;
 /// The stream of a partition follows. The value has the offsets of all groups.
 const OFFSETS: u8 = 2;
-/// These rows have the same keys and values as in the state.
+/// The transferred rows have the same keys and values as in the state.
 const PRODUCER: u8 = Kind::Producer as u8;
 const BATCHES: u8 = Kind::Batches as u8;
 

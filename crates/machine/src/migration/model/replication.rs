@@ -158,7 +158,7 @@ record!(SourceState {
 });
 
 impl SourceState {
-    /// Starts to scan the table again. A reverse migration has no records to merge the scan with, so it counts anew.
+    /// Restarts the table's scan. A reverse migration has no records to merge the scan with, so it resets its counts.
     pub(crate) fn restart(&mut self, is_reverse: bool) {
         self.scan = Some(Bytes::new());
         if is_reverse {
@@ -293,7 +293,7 @@ pub enum ReplicationVerdict {
     Pending,
     /// All tables matched as of this source index.
     Equal { index: Index },
-    /// These tables differed as of this source index.
+    /// The listed tables differed as of this source index.
     Different { index: Index, tables: Vec<String> },
 }
 variants!(ReplicationVerdict {

@@ -91,7 +91,7 @@ impl Batch<'_> {
         let Some(Status::LeftOut { switch, is_skipped }) = status else {
             return false;
         };
-        // A scan counts anew, and does not remove the record of a filtered row that the source has deleted.
+        // A scan resets the counts, and does not remove the record of a filtered row that the source has deleted.
         let is_counted = switch == self.pass.plan.since && (existed || is_skipped);
         let source = &mut self.counters(position).0;
         source.skipped = source.skipped.saturating_sub(u64::from(is_counted && is_skipped));

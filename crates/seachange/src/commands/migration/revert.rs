@@ -93,7 +93,7 @@ async fn lineage(admin: &Admin) -> Result<Option<LineageRecord>, client::Error> 
     }
 }
 
-/// Returns whether the cluster reverts and finalizes takeovers by itself.
+/// Returns whether the cluster supports revert and finalize as single requests.
 async fn concludes_takeovers(admin: &Admin) -> Result<bool, client::Error> {
     Ok(lineage(admin).await?.is_some_and(|lineage| lineage.enabled))
 }

@@ -9,7 +9,7 @@ use crate::cli::connection::bare_address;
 /// The flags of `migrate start` that select plain topics.
 #[derive(Debug, clap::Args)]
 pub struct TopicFlags {
-    /// Copy the other cluster's plain Kafka topics, in a migration of their own
+    /// Copy the other cluster's plain Kafka topics, in a separate migration
     #[arg(id = "topics", long = "topics")]
     pub enabled: bool,
     /// Do not copy this topic; can be repeated
