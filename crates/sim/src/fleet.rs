@@ -8,6 +8,7 @@ use std::time::Duration;
 use environment::channel::Notify;
 use environment::{Disk, Environment};
 use futures::{FutureExt, select_biased};
+use host::NativeApplication;
 use machine::{Cluster, LEVEL_MAX, Level, Status};
 use node::StartError;
 use parking_lot::Mutex;
@@ -128,6 +129,8 @@ pub struct Fleet {
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
+    /// The native applications that every node links.
+    pub native: Vec<NativeApplication>,
     /// The machines, ordered by number. Invariant: machine `n` is at index `n - 1`.
     pub machines: Vec<Machine>,
 }
@@ -153,6 +156,7 @@ impl Fleet {
             rng,
             sizes,
             serves_kafka: false,
+            native: crate::workloads::native_applications(&script.workloads),
         })
     }
 
@@ -181,7 +185,7 @@ impl Fleet {
     /// Starts a node's process, unless it is already running.
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
-        let (world, network) = (self.world.clone(), self.network.clone());
+        let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
@@ -193,9 +197,10 @@ impl Fleet {
         *machine.observed.lock() = Observed::default();
         let (rng, clock) = (machine.rng.split(machine.incarnations), machine.clock.clone());
         let incarnation = Incarnation::start(&world, &network, Host(number), &machine.disk, clock, rng);
+        let level_max = machine.level_max;
         let process = process(
             machine.config.clone(),
-            machine.level_max,
+            Binary { native, level_max },
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),
             machine.stop.clone(),
@@ -436,7 +441,7 @@ pub fn data() -> PathBuf {
 /// The main function of a node's process. It behaves like `seachange serve`, but uses a different state store.
 async fn process(
     config: Config,
-    level_max: Level,
+    binary: Binary,
     environment: Environment,
     observed: Arc<Mutex<Observed>>,
     stop: Arc<Notify>,
@@ -459,8 +464,6 @@ async fn process(
         state: Arc::new(state),
         began: Arc::new(began),
     };
-    let native = crate::workloads::native_applications();
-    let binary = Binary { native, level_max };
     let started = select_biased! {
         started = Running::start_with(config, environment, binary, over).fuse() => started,
         () = stop.notified().fuse() => {

@@ -104,6 +104,10 @@ fn load(application: &str, version: u32) -> anyhow::Result<Package> {
             include_str!("../../../apps/bench-1/manifest.toml"),
             include_bytes!("../../../apps/bench-1/bench.wasm"),
         ),
+        ("transform", 2) => Package::embedded(
+            include_str!("../../../apps/transform/manifest.toml"),
+            host::transform::MODULE,
+        ),
         (name, version) => anyhow::bail!("there is no {name} version {version}"),
     }
 }

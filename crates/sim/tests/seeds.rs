@@ -23,8 +23,8 @@ fn fixed_seeds_pass() {
     }
 }
 
-/// Seeds of the migration suite that together perform every step.
-const MIGRATION_SEEDS: [u64; 3] = [1, 2, 3];
+/// Seeds of the migration suite that together perform every step, and so use every mapping.
+const MIGRATION_SEEDS: [u64; 3] = [14, 111, 158];
 
 #[test]
 fn migrated_state_equals_the_model() {
@@ -33,6 +33,8 @@ fn migrated_state_equals_the_model() {
         let statement = Statement::Now(Action::Step(step));
         assert!(scripts.iter().any(|it| it.statements.contains(&statement)), "{step:?}");
     }
+    let is_skew = |statement: &Statement| matches!(statement, Statement::Now(Action::ClockSkew(..)));
+    assert!(scripts.iter().any(|it| it.statements.iter().any(is_skew)));
     for (seed, report) in MIGRATION_SEEDS.into_iter().zip(run_all(&scripts).expect("runs")) {
         if let Some(violation) = report.violation {
             panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite migration --seed {seed}");

@@ -1,10 +1,11 @@
 //! Plans for the migration workload: a sequence of migration steps, with faults during each step.
 
 use super::Plan;
+use super::clocks::Clocks;
 use super::faults::Fault;
 use crate::fleet::Number;
 use crate::script::{Action, Condition, Script, Statement};
-use crate::workloads::{MigrationStep, Workload};
+use crate::workloads::{MigrationMapping, MigrationStep, Workload};
 use crate::world::{MILLISECOND, Rng, SECOND};
 
 /// The upper bound of a fault's duration.
@@ -21,14 +22,28 @@ pub fn plan(seed: u64) -> Script {
         statements.push(Statement::Now(Action::Watch));
     }
     let fault_per_mille = [300, 600, 900][plan.rng.index(3)];
-    for step in plan.draw_steps() {
+    let mut clocks = Clocks::draw(seed, nodes, second_nodes);
+    statements.extend(clocks.iter().flat_map(Clocks::set_all));
+    for step in plan.draw_steps(draw_mapping(seed)) {
         statements.push(Statement::Wait(plan.rng.between(100, 1500) * MILLISECOND));
         statements.push(Statement::Now(Action::Step(step)));
-        let tolerates_faults = !matches!(step, MigrationStep::InstallNext | MigrationStep::Diverge);
-        if tolerates_faults && plan.rng.per_mille(fault_per_mille) {
+        let tolerates_faults = !matches!(
+            step,
+            MigrationStep::InstallNext | MigrationStep::InstallShop(_) | MigrationStep::Diverge
+        );
+        if let Some(clocks) = clocks.as_mut().filter(|_| tolerates_faults) {
+            let (at, jump) = clocks.draw_jump();
+            plan.push(at, jump);
+        }
+        let has_faults = tolerates_faults && plan.rng.per_mille(fault_per_mille);
+        if has_faults {
             plan.draw_step_faults(step, nodes);
-            statements.extend(plan.take_statements());
+        }
+        statements.extend(plan.take_statements());
+        if has_faults {
             statements.push(Statement::Now(Action::Heal));
+            // Healing has also corrected the clocks.
+            statements.extend(clocks.iter().flat_map(Clocks::set_all));
         }
         statements.push(Statement::Until(Condition::Steps));
     }
@@ -45,11 +60,18 @@ pub fn plan(seed: u64) -> Script {
     }
 }
 
+/// Draws the mapping of the application `shop`, which half of the plans have.
+fn draw_mapping(seed: u64) -> Option<MigrationMapping> {
+    let (mut rng, all) = (Rng::new(seed, "mapping"), MigrationMapping::ALL);
+    rng.flip().then(|| all[rng.index(all.len())])
+}
+
 impl Plan {
     /// Draws the steps. Every plan follows, switches, reverts and switches again.
-    fn draw_steps(&mut self) -> Vec<MigrationStep> {
+    fn draw_steps(&mut self, mapping: Option<MigrationMapping>) -> Vec<MigrationStep> {
+        let mut steps = Vec::from_iter(self.rng.per_mille(500).then_some(MigrationStep::InstallNext));
+        steps.extend(mapping.map(MigrationStep::InstallShop));
         let per_mille = [
-            (MigrationStep::InstallNext, 500),
             (MigrationStep::Copy, 700),
             (MigrationStep::Copy, 200),
             (MigrationStep::Follow, 1000),
@@ -62,14 +84,19 @@ impl Plan {
             (MigrationStep::Switch, 1000),
             (MigrationStep::Finalize, 500),
         ];
-        let drawn = per_mille.into_iter().filter(|(_, chance)| self.rng.per_mille(*chance));
-        drawn.map(|(step, _)| step).collect()
+        for (step, _) in per_mille.into_iter().filter(|(_, chance)| self.rng.per_mille(*chance)) {
+            steps.push(step);
+            if step == MigrationStep::Revert && mapping == Some(MigrationMapping::Lookup) {
+                steps.push(MigrationStep::Follow);
+            }
+        }
+        steps
     }
 
     /// Draws faults at times that count from the start of a step. `first` is the size of the first cluster.
     fn draw_step_faults(&mut self, step: MigrationStep, first: Number) {
         // A clock that is an hour ahead expires sessions, and a repeated request undoes later writes. The models allow
-        // for neither.
+        // for neither, so `Clocks` provides a smaller skew.
         let mut kinds = Fault::between_clusters();
         kinds.retain(|kind| !matches!(kind, Fault::Date | Fault::Repeat));
         if matches!(step, MigrationStep::Switch | MigrationStep::Revert) && self.rng.flip() {

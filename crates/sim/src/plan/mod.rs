@@ -3,6 +3,7 @@
 //! Each seed enables only some kinds of fault, because too many at once mask each other ("Swarm testing", Groce et al.,
 //! 2012). The result is a self-contained script.
 
+mod clocks;
 mod episodes;
 mod faults;
 mod migrations;

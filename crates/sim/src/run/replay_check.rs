@@ -36,7 +36,8 @@ impl Run {
         if !self.until(STOP_MAX, is_gone)? {
             return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
-        replay(environment, &expected).map_err(|what| (ORACLE, format!("node {number}: {what}")))
+        let registry = Registry::new(self.fleet.native.clone());
+        replay(environment, &registry, &expected).map_err(|what| (ORACLE, format!("node {number}: {what}")))
     }
 
     /// Picks a serving node. The choice depends on the simulated time, so it varies between runs.
@@ -66,13 +67,10 @@ impl Run {
     }
 }
 
-fn replay(environment: Environment, expected: &NodeState) -> Result<(), String> {
+fn replay(environment: Environment, registry: &Registry, expected: &NodeState) -> Result<(), String> {
     let failed = |error: node::replay::Error| error.to_string();
     let archive = Archive::open(&environment, &data(), None).map_err(failed)?;
-    let registry = Registry::new(crate::workloads::native_applications());
-    let mut replay = archive
-        .replay(&registry, None, Some(expected.applied))
-        .map_err(failed)?;
+    let mut replay = archive.replay(registry, None, Some(expected.applied)).map_err(failed)?;
     while replay.step().map_err(failed)?.is_some() {}
     if (replay.applied(), replay.digest()) != (expected.applied, expected.digest) {
         return Err(format!(

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 pub use self::context::Target;
 use self::context::{Context, Status};
-pub use self::migration::Step as MigrationStep;
+pub use self::migration::{Mapping as MigrationMapping, Step as MigrationStep};
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
@@ -121,12 +121,16 @@ impl fmt::Display for Workload {
     }
 }
 
-/// Returns the native applications that every simulated node links.
+/// Returns the native applications that the nodes link in a run with these workloads.
 #[must_use]
-pub fn native_applications() -> Vec<NativeApplication> {
+pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
     let [alarms, reminders] = timers::applications();
     let mut all = vec![NativeApplication::poison(), alarms, expiry::application(), reminders];
     all.extend(migration::versions());
+    // A node's status lists its native applications, so linking one changes the network traffic of every seed.
+    if workloads.contains(&Workload::Migration) {
+        all.extend(migration::shop_versions());
+    }
     all
 }
 

@@ -1,5 +1,6 @@
 //! Requests from the clients of the migration workload, which do not know which cluster serves.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use client::wire::{Code, Retry, SEQUENCE_HEADER, SESSION_HEADER, ServedBy, Sessi
 use client::{Admin, Error, HttpRequest, HttpResponse};
 use serde::de::DeserializeOwned;
 
+use super::Mapping;
 use crate::oracles::watch::Finding;
 use crate::workloads::context::Context;
 
@@ -24,6 +26,8 @@ pub(super) struct Clusters<'c> {
     pub has_switched: AtomicBool,
     /// Whether a migration with `follow` has been requested.
     pub is_following: AtomicBool,
+    /// The rules for migrating `shop`. Set once that application is installed.
+    pub mapping: OnceLock<Mapping>,
 }
 
 impl<'c> Clusters<'c> {
@@ -36,6 +40,7 @@ impl<'c> Clusters<'c> {
             sides: [context.admin.here(), second.here()],
             has_switched: false.into(),
             is_following: false.into(),
+            mapping: OnceLock::new(),
         })
     }
 

@@ -8,6 +8,7 @@ mod clusters;
 mod collections;
 mod records;
 mod registers;
+mod shop;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -22,14 +23,26 @@ pub(super) use self::application::versions;
 use self::clusters::Clusters;
 use self::collections::Collections;
 use self::records::Records;
+pub use self::shop::Mapping;
+use self::shop::Shop;
+pub(super) use self::shop::application::versions as shop_versions;
 use self::steps::Operator;
 pub use self::steps::Step;
 use super::context::Context;
 use super::{documents, kafka};
 use crate::oracles::watch::Finding;
 
-/// A lifetime or a delay that exceeds the length of any run.
+/// A lifetime or a delay that exceeds the length of any run, including its clock skew.
 const HOUR_MS: u64 = 3_600_000;
+
+/// Draws the lifetime of a row, which is either over within a few steps, longer than the run, or unlimited.
+fn draw_lifetime(context: &Context) -> Option<u64> {
+    match context.below(5) {
+        0 => Some(1 + context.below(3000)),
+        1 | 2 => Some(HOUR_MS + context.below(HOUR_MS)),
+        _ => None,
+    }
+}
 
 /// A part of the workload that writes and checks some kinds of state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +50,8 @@ enum Part {
     Records,
     Collections,
     Administration,
+    /// The client of `shop`, which starts only if a step selects a mapping.
+    Shop,
     /// The Kafka workload, which checks its invariants at every response.
     Kafka,
 }
@@ -44,9 +59,8 @@ enum Part {
 /// Returns the parts that cover a kind of state. The match has no wildcard, so that a new kind needs a decision here.
 fn parts_of(kind: StateKind) -> &'static [Part] {
     match kind {
-        StateKind::Rows | StateKind::ExpiryTimes | StateKind::Blobs | StateKind::Indexes | StateKind::Sessions => {
-            &[Part::Records, Part::Collections]
-        }
+        StateKind::Rows | StateKind::ExpiryTimes => &[Part::Records, Part::Collections, Part::Shop],
+        StateKind::Blobs | StateKind::Indexes | StateKind::Sessions => &[Part::Records, Part::Collections],
         StateKind::Shapes
         | StateKind::Applications
         | StateKind::Streams
@@ -98,7 +112,8 @@ struct Rounds {
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     documents::keep_module_compiled().map_err(|error| ("set-up", format!("{error:#}")))?;
     let clusters = &Clusters::new(context)?;
-    context.retry(|| steps::install(&clusters.sides[0], 1)).await;
+    let install = || steps::install(&clusters.sides[0], application::APPLICATION, || application::package(1));
+    context.retry(install).await;
     let parts: BTreeSet<Part> = StateKind::ALL
         .iter()
         .flat_map(|kind| parts_of(*kind))
@@ -112,11 +127,11 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
             Part::Records => exercise(context, rounds, part, Records::new(clusters).await?).boxed(),
             Part::Collections => exercise(context, rounds, part, Collections::new(clusters).await?).boxed(),
             Part::Administration => exercise(context, rounds, part, Administration::new(clusters).await?).boxed(),
+            Part::Shop => exercise_shop(clusters, rounds).boxed(),
             Part::Kafka => kafka::run(context).boxed(),
         });
     }
-    let verifiers = parts.into_iter().filter(|part| *part != Part::Kafka).collect();
-    try_join(try_join_all(tasks), operate(clusters, rounds, verifiers))
+    try_join(try_join_all(tasks), operate(clusters, rounds, parts))
         .await
         .map(drop)
 }
@@ -143,8 +158,29 @@ async fn exercise<C: Client>(
     }
 }
 
-async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, verifiers: BTreeSet<Part>) -> Result<(), Finding> {
+async fn exercise_shop(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>) -> Result<(), Finding> {
+    loop {
+        match clusters.mapping.get() {
+            Some(&mapping) => {
+                let shop = Shop::new(clusters, mapping).await?;
+                return exercise(clusters.context, rounds, Part::Shop, shop).await;
+            }
+            None if rounds.lock().is_last => return Ok(()),
+            None => clusters.back_off().await,
+        }
+    }
+}
+
+async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, parts: BTreeSet<Part>) -> Result<(), Finding> {
     let (context, mut operator) = (clusters.context, Operator::new(clusters));
+    let verifiers = || {
+        let verifies = |part: &Part| match part {
+            Part::Records | Part::Collections | Part::Administration => true,
+            Part::Shop => clusters.mapping.get().is_some(),
+            Part::Kafka => false,
+        };
+        parts.iter().copied().filter(verifies).collect()
+    };
     loop {
         match context.current_step() {
             Some(step) => operator.perform(step).await?,
@@ -154,14 +190,14 @@ async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, verifiers: BTr
                 continue;
             }
         }
-        rounds.lock().pending.clone_from(&verifiers);
+        rounds.lock().pending = verifiers();
         while !rounds.lock().pending.is_empty() {
             clusters.back_off().await;
         }
         context.complete_step();
     }
     *rounds.lock() = Rounds {
-        pending: verifiers,
+        pending: verifiers(),
         is_last: true,
     };
     Ok(())

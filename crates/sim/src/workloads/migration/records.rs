@@ -9,18 +9,21 @@ use serde_json::{Value, json};
 
 use super::application::{Dump, Item, Operation, Receipt, STREAM, Tables};
 use super::clusters::{ACCEPTED, Clusters, Session};
-use super::{Client, HOUR_MS};
+use super::{Client, HOUR_MS, draw_lifetime};
 use crate::oracles::watch::Finding;
 use crate::workloads::context::{ensure, post_json};
 
-/// The number of items, and therefore of events, that exist before the first step.
+/// The number of items that are written before the first step. At least as many events exist.
 pub(super) const INITIAL_ITEMS: u64 = 10;
+/// A timer that fails during the whole run.
+const FAILING_TIMER: &str = "timer-failing";
 
 const ROWS: &str = "migrated rows equal the model";
 const TIMERS: &str = "migrated timers equal the model";
 const EVENTS: &str = "migrated events equal the model";
 const REPLIES: &str = "migrated sessions return their replies";
 const INDEXES: &str = "an application's index never decreases";
+const TIMES: &str = "an application's log time never decreases";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Timer {
@@ -40,6 +43,8 @@ pub(super) struct Records<'c> {
     sent: Vec<(HttpRequest, Bytes)>,
     /// The value of `context.index()` in the last command.
     index: u64,
+    /// The log time of the last command.
+    time_ms: u64,
 }
 
 impl<'c> Records<'c> {
@@ -51,21 +56,18 @@ impl<'c> Records<'c> {
             timers: BTreeMap::new(),
             sent: Vec::new(),
             index: 0,
+            time_ms: 0,
         };
         for value in 0..INITIAL_ITEMS {
-            let (key, lifetime) = (format!("item-{value}"), records.draw_lifetime());
+            let (key, lifetime) = (format!("item-{value}"), draw_lifetime(clusters.context));
             records.run(Operation::Put { key, value, lifetime }).await?;
         }
-        Ok(records)
-    }
-
-    fn draw_lifetime(&self) -> Option<u64> {
-        let context = self.clusters.context;
-        match context.below(5) {
-            0 => Some(1 + context.below(3000)),
-            1 | 2 => Some(HOUR_MS + context.below(HOUR_MS)),
-            _ => None,
+        // Random writes rarely produce these timers, and a short run would otherwise switch without them.
+        for (key, delay, fails) in [("timer-pending", HOUR_MS, false), (FAILING_TIMER, 0, true)] {
+            let key = key.to_owned();
+            records.run(Operation::Schedule { key, delay, fails }).await?;
         }
+        Ok(records)
     }
 
     /// Picks one of `size` slots, and returns the key that occupies it, or a new key. A deleted key is never written
@@ -78,7 +80,7 @@ impl<'c> Records<'c> {
     async fn draw(&self) -> Result<Operation, Finding> {
         let (context, value) = (self.clusters.context, self.sent.len() as u64);
         let item = || self.draw_key("item", &self.tables.items, self.tables.items.len() as u64);
-        let lifetime = self.draw_lifetime();
+        let lifetime = draw_lifetime(context);
         Ok(match context.below(20) {
             0..6 => {
                 let key = self.draw_key("item", &self.tables.items, 2 * INITIAL_ITEMS);
@@ -108,7 +110,7 @@ impl<'c> Records<'c> {
     fn draw_timer(&self) -> Operation {
         let context = self.clusters.context;
         let key = self.draw_key("timer", &self.timers, 2 * self.timers.len() as u64);
-        if matches!(self.timers.get(&key), Some(Timer::Failing(_))) {
+        if matches!(self.timers.get(&key), Some(Timer::Failing(_))) && key != FAILING_TIMER {
             return Operation::Cancel { key };
         }
         let (delay, fails) = context.pick(&[(0, true), (context.below(3000), false), (HOUR_MS, false)]);
@@ -128,7 +130,11 @@ impl<'c> Records<'c> {
         ensure(receipt.index > self.index, INDEXES, || {
             format!("index {} follows index {}", receipt.index, self.index)
         })?;
-        self.index = receipt.index;
+        ensure(receipt.time_ms >= self.time_ms, TIMES, || {
+            format!("time {} follows time {}", receipt.time_ms, self.time_ms)
+        })?;
+        (self.index, self.time_ms) = (receipt.index, receipt.time_ms);
+        tracing::debug!("records at {}: {operation:?}", receipt.time_ms);
         self.apply(operation, receipt.time_ms);
         self.sent.push((request, reply.reply));
         Ok(())
@@ -189,9 +195,9 @@ impl<'c> Records<'c> {
         let dump: Dump = serde_json::from_slice(&reply.answer).map_err(|_| (ROWS, format!("{reply:?}")))?;
         self.expire(dump.time_ms);
         let (found, model) = (&dump.tables, &self.tables);
-        compare(&found.items, &model.items)?;
-        compare(&found.profiles, &model.profiles)?;
-        compare(&found.files, &model.files)?;
+        compare(&found.items, &model.items, ROWS)?;
+        compare(&found.profiles, &model.profiles, ROWS)?;
+        compare(&found.files, &model.files, ROWS)?;
         let by_code: BTreeMap<u64, &String> = model.items.iter().map(|(key, item)| (item.code, key)).collect();
         ensure(by_code.values().copied().eq(&dump.indexed), ROWS, || {
             format!("the index has {:?} instead of {by_code:?}", dump.indexed)
@@ -296,13 +302,14 @@ fn set<T>(rows: &mut BTreeMap<String, T>, key: String, row: Option<T>) {
 }
 
 /// Reports the first row that differs from the model.
-fn compare<T: PartialEq + std::fmt::Debug>(
+pub(super) fn compare<T: PartialEq + std::fmt::Debug>(
     found: &BTreeMap<String, T>,
     model: &BTreeMap<String, T>,
+    invariant: &'static str,
 ) -> Result<(), Finding> {
     found.keys().chain(model.keys()).try_for_each(|key| {
         let (found, expected) = (found.get(key), model.get(key));
-        ensure(found == expected, ROWS, || {
+        ensure(found == expected, invariant, || {
             format!("{key} is {found:?} instead of {expected:?}")
         })
     })

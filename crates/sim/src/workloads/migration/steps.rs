@@ -6,18 +6,22 @@ use std::time::Duration;
 
 use client::wire::{
     Consistency, ExtendedMigrationRequest, FinalizeRequest, MigrationRecord, MigrationRequest, MigrationStep,
-    MigrationVerdictState, Planned, RevertRequest, Stage, TOPICS_APPLICATION, TakeoverRequest, TopicMigrationRequest,
+    MigrationVerdictState, Planned, RevertRequest, Stage, TOPICS_APPLICATION, TakeoverFindingStatus, TakeoverRequest,
+    TopicMigrationRequest,
 };
 use client::{Admin, Error, HttpRequest};
+use machine::TRANSFORM;
 use machine::migration::model::journal::journal_of;
-use seachange::commands::apps::package::PlanOptions;
+use seachange::commands::apps::package::{Package, PlanOptions};
 
 use super::application::{self, APPLICATION};
 use super::clusters::Clusters;
+use super::shop::{self, Mapping, application::APPLICATION as SHOP};
+use crate::operator;
 use crate::oracles::watch::Finding;
 use crate::workloads::context::ensure;
 
-/// Everything that has to be migrated. Each name has at least one migration.
+/// Everything that has to be migrated in every run. Each name has at least one migration.
 const SUBJECTS: [&str; 5] = [APPLICATION, "documents", "ledger", "bench", TOPICS_APPLICATION];
 /// The time for which the migrations are paused before the journals are trimmed.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -29,15 +33,18 @@ const DIVERGENT_KEY: &str = "divergent-row-00";
 const NEVER_STUCK: &str = "a migration accepts every source row";
 const NEVER_DIFFERS: &str = "a copy differs only if its journal was trimmed";
 const VERIFIED: &str = "a switch rejects a copy that differs";
+const NAMED_LOSSES: &str = "a switch accepts filtered rows only by name";
 
 /// A step of a migration. It is repeated until it succeeds, and the clients then compare the data with their models.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Installs the next version of `records` in the second cluster. It must be the first step.
     InstallNext,
+    /// Installs `shop`, whose migrations then use this mapping. Only [`Step::InstallNext`] may precede it.
+    InstallShop(Mapping),
     /// Copies everything once, without following.
     Copy,
-    /// Copies everything, and keeps following.
+    /// Copies everything, and keeps following. After a revert, it replaces a migration that has lookups.
     Follow,
     /// Trims changes from the journals that the following cluster has not read.
     TrimJournal,
@@ -53,8 +60,11 @@ pub enum Step {
 
 impl Step {
     /// Every step.
-    pub const ALL: [Step; 8] = [
+    pub const ALL: [Step; 11] = [
         Step::InstallNext,
+        Step::InstallShop(Mapping::Filter),
+        Step::InstallShop(Mapping::Split),
+        Step::InstallShop(Mapping::Lookup),
         Step::Copy,
         Step::Follow,
         Step::TrimJournal,
@@ -69,6 +79,9 @@ impl Step {
     pub fn name(self) -> &'static str {
         match self {
             Step::InstallNext => "install-next",
+            Step::InstallShop(Mapping::Filter) => "shop-with-filter",
+            Step::InstallShop(Mapping::Split) => "shop-with-split",
+            Step::InstallShop(Mapping::Lookup) => "shop-with-lookup",
             Step::Copy => "copy",
             Step::Follow => "follow",
             Step::TrimJournal => "trim-journal",
@@ -80,14 +93,16 @@ impl Step {
     }
 }
 
-/// Succeeds once a version of `records` is active; until then, plans the installation of `version`.
-pub(super) async fn install(admin: &Admin, version: u32) -> anyhow::Result<()> {
-    if admin.app(APPLICATION).await.is_ok_and(|app| app.in_force.is_some()) {
+/// Succeeds once a version of an application is active; until then, plans the installation of `package`.
+pub(super) async fn install(
+    admin: &Admin,
+    application: &str,
+    package: impl FnOnce() -> anyhow::Result<Package>,
+) -> anyhow::Result<()> {
+    if admin.app(application).await.is_ok_and(|app| app.in_force.is_some()) {
         return Ok(());
     }
-    let change = application::package(version)?
-        .plan(admin, &PlanOptions::FINALIZE)
-        .await?;
+    let change = package()?.plan(admin, &PlanOptions::FINALIZE).await?;
     anyhow::bail!("change {change} has not switched yet")
 }
 
@@ -119,10 +134,13 @@ impl<'c> Operator<'c> {
     pub async fn perform(&mut self, step: Step) -> Result<(), Finding> {
         let (context, second) = (self.clusters.context, &self.clusters.sides[1]);
         let version = if step == Step::InstallNext { 2 } else { 1 };
-        context.retry(|| install(second, version)).await;
+        let package = || application::package(version);
+        context.retry(|| install(second, APPLICATION, package)).await;
         self.serving = self.clusters.serving().await;
+        tracing::debug!("step {}", step.name());
         match step {
             Step::InstallNext => {}
+            Step::InstallShop(mapping) => self.install_shop(mapping).await?,
             Step::Copy => self.copy().await?,
             Step::Follow => self.follow().await?,
             Step::TrimJournal => self.trim_journals().await?,
@@ -131,6 +149,31 @@ impl<'c> Operator<'c> {
             Step::Finalize => self.finalize().await?,
         }
         self.check_verdicts().await
+    }
+
+    /// Installs `shop`. The first cluster must install `transform` itself, after the switch.
+    async fn install_shop(&self, mapping: Mapping) -> Result<(), Finding> {
+        let context = self.clusters.context;
+        for (side, admin) in self.clusters.sides.iter().enumerate() {
+            let package = || shop::application::package(side);
+            context.retry(|| install(admin, SHOP, package)).await;
+        }
+        let package = || operator::package(TRANSFORM, 2);
+        context.retry(|| install(self.target(), TRANSFORM, package)).await;
+        let selected = self.clusters.mapping.set(mapping);
+        selected.map_err(|_| ("set-up", "a script can install shop only once".to_owned()))
+    }
+
+    fn mapping(&self) -> Option<Mapping> {
+        self.clusters.mapping.get().copied()
+    }
+
+    fn subjects(&self) -> Vec<&'static str> {
+        SUBJECTS.into_iter().chain(self.mapping().map(|_| SHOP)).collect()
+    }
+
+    fn has_switched(&self) -> bool {
+        self.clusters.has_switched.load(Ordering::Relaxed)
     }
 
     /// Returns the target's migrations, and fails if one has stopped at a row.
@@ -176,6 +219,9 @@ impl<'c> Operator<'c> {
         });
         request.page_size = self.clusters.context.pick(&[None, Some(2), Some(7)]);
         request.concurrency = self.clusters.context.pick(&[None, Some(3)]);
+        if let Some(mapping) = self.mapping().filter(|_| application == SHOP) {
+            request.mapping = mapping.spec();
+        }
         request
     }
 
@@ -197,7 +243,7 @@ impl<'c> Operator<'c> {
     }
 
     async fn copy(&self) -> Result<(), Finding> {
-        for subject in SUBJECTS {
+        for subject in self.subjects() {
             self.clusters.context.retry(|| self.plan(subject, false)).await;
         }
         self.wait_for_end().await
@@ -212,7 +258,16 @@ impl<'c> Operator<'c> {
 
     async fn follow(&self) -> Result<(), Finding> {
         self.clusters.is_following.store(true, Ordering::Relaxed);
-        for subject in SUBJECTS {
+        if self.has_switched() {
+            // The clusters plan the reverse migrations themselves, but without a table that has lookups.
+            self.wait_until_following().await?;
+            if self.serving == 0 && self.mapping() == Some(Mapping::Lookup) {
+                let mut request = self.request(SHOP, true);
+                request.overwrite = true;
+                self.restart(&request).await;
+            }
+        }
+        for subject in self.subjects() {
             while !self
                 .running()
                 .await?
@@ -244,7 +299,7 @@ impl<'c> Operator<'c> {
         loop {
             let running = self.running().await?;
             let is_missing = |subject: &&str| running.iter().all(|it| it.application != *subject);
-            if let Some(subject) = SUBJECTS.into_iter().find(is_missing) {
+            if let Some(subject) = self.subjects().into_iter().find(is_missing) {
                 self.wait(format!("{subject} has no migration")).await;
             } else if let Some(migration) = running.iter().find(|it| it.paused) {
                 self.set_paused(migration.id, false).await;
@@ -258,7 +313,9 @@ impl<'c> Operator<'c> {
 
     async fn trim_journals(&mut self) -> Result<(), Finding> {
         let (context, source) = (self.clusters.context, self.source());
-        let applications = [APPLICATION, "documents"];
+        let mut applications = vec![APPLICATION, "documents"];
+        // A reverse migration cannot scan again after a filter or a map.
+        applications.extend(self.mapping().filter(|_| !self.has_switched()).map(|_| SHOP));
         self.wait_until_following().await?;
         self.check_verdicts().await?;
         for migration in self.running().await? {
@@ -268,7 +325,7 @@ impl<'c> Operator<'c> {
             }
         }
         context.environment.sleep(PAUSE).await;
-        let journals = applications.map(journal_of);
+        let journals: Vec<String> = applications.into_iter().map(journal_of).collect();
         for stream in context.retry(|| source.streams()).await.streams {
             if journals.contains(&stream.name) {
                 context.retry(|| source.trim_stream(&stream.name, stream.end)).await;
@@ -277,7 +334,7 @@ impl<'c> Operator<'c> {
         self.wait_until_following().await
     }
 
-    /// Replaces the migration of `bench`.
+    /// Replaces the migration of an application.
     async fn restart(&self, request: &ExtendedMigrationRequest) -> u64 {
         let target = self.target();
         let attempt = || async {
@@ -334,12 +391,28 @@ impl<'c> Operator<'c> {
         self.clusters.context.pick(&[None, Some(1000)])
     }
 
-    /// Returns the request for a switch that accepts no loss.
+    /// Returns the request for a switch that accepts no loss except the filtered rows.
     fn switch_request(&self) -> TakeoverRequest {
+        let loss = self.mapping().and_then(Mapping::loss).filter(|_| self.serving == 0);
         TakeoverRequest {
             from: self.clusters.addresses(self.serving),
             hold_ms: self.draw_hold_ms(),
-            ..TakeoverRequest::default()
+            leave_behind: loss.into_iter().map(str::to_owned).collect(),
+        }
+    }
+
+    /// Checks that the first switch is refused unless it accepts the filtered rows by name.
+    async fn check_loss(&self, name: &str) -> Result<(), Finding> {
+        let mut request = self.switch_request();
+        request.leave_behind.clear();
+        loop {
+            let dry_run = || self.target().dry_run_takeover(&request);
+            let dry_run = self.clusters.context.retry(dry_run).await;
+            let status = dry_run.findings.iter().find(|it| it.name == name).map(|it| it.status);
+            if status == Some(TakeoverFindingStatus::Loss) {
+                return ensure(!dry_run.ready, NAMED_LOSSES, || format!("{dry_run:?}"));
+            }
+            self.wait(format!("{name} is not a loss in {dry_run:?}")).await;
         }
     }
 
@@ -377,6 +450,9 @@ impl<'c> Operator<'c> {
 
     async fn hand_over(&self, step: Step) -> Result<(), Finding> {
         self.wait_until_following().await?;
+        if let Some(name) = self.mapping().and_then(Mapping::loss).filter(|_| !self.has_switched()) {
+            self.check_loss(name).await?;
+        }
         while self.clusters.serving().await == self.serving {
             self.migrations().await?;
             let outcome = self.attempt(step).await;
