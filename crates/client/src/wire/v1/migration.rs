@@ -2,35 +2,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Stage;
 
-/// The request body of `POST /v1/migrations`, which starts copying rows from another cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct MigrationRequest {
-    /// The HTTP addresses of the source cluster's nodes. If empty, a client sends the rows with `POST
-    /// /v1/migrations/{migration}/rows`.
-    pub from: Vec<String>,
-    /// The application, which must exist in both clusters.
-    pub application: String,
-    /// The tables to copy, in order. If empty, all tables that exist in both clusters are copied.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub tables: Vec<MigrationTableSpec>,
-    /// After the initial copy, continue to replicate the source's writes until the migration is stopped.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub follow: bool,
-    /// Whether to copy the application's streams as well, preserving offsets. By default, streams are copied if all
-    /// tables are followed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub events: Option<bool>,
-    /// The rate limit, in rows per second.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rows_per_second: Option<u64>,
-    /// The time limit for the initial copy, in milliseconds, after which the migration is stopped. By default, there is
-    /// no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub within_ms: Option<u64>,
-}
-
 /// A table to copy in a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -25,6 +25,7 @@ mod manifest;
 mod mapping;
 mod migration;
 mod migration_details;
+mod migration_request;
 mod nested;
 pub(crate) mod record_batch;
 mod rehearsal;
@@ -96,13 +97,14 @@ pub use manifest::{
 };
 pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
 pub use migration::{
-    MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
-    MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
+    MigrationControlled, MigrationList, MigrationRecord, MigrationRow, MigrationRows, MigrationRowsTaken,
+    MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
 };
 pub use migration_details::{
-    ExtendedMigrationRequest, MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts,
-    MigrationTargetCounts, MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
+    MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts,
+    MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
 };
+pub use migration_request::{ExtendedMigrationRequest, MigrationRequest};
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
 pub use row::{
