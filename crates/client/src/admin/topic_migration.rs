@@ -27,6 +27,17 @@ impl Admin {
         self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
     }
 
+    /// Allocates the id of an idempotent producer, for a Kafka client of a cluster that has handed over to this one. The
+    /// request and the response are in the internal binary format that clusters use between each other.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn allocate_producer_id(&self, caller: Bytes) -> Result<Bytes, Error> {
+        let request = HttpRequest::post("/v1/handover/producers", caller);
+        let request = request.header("content-type", "application/octet-stream");
+        self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
+    }
+
     /// Lists the cluster's Kafka brokers and topics.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use crate::cluster::{copies, entries, health, level, metrics, settings, snapshot
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::kafka::{redirect, topic_routes};
+use crate::kafka::{producer_ids, redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, reports, take_back};
 use crate::migration::topics as topic_migrations;
@@ -119,6 +119,7 @@ routes! {
     get "/v1/handover/carried" => handover::client_state, To(Operate);
     post "/v1/handover/forget" => lineage::forget, To(Operate);
     get "/v1/handover/lineage" => lineage::show, To(See);
+    post "/v1/handover/producers" => producer_ids::allocate, To(Vouch);
     post "/v1/handover/reopen" => handover::reopen, To(Operate);
     post "/v1/handover/reports" => reports::exchange, To(Operate);
     post "/v1/handover/take-back" => take_back::plan, To(Vouch);

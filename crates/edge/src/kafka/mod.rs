@@ -17,6 +17,7 @@ mod metadata;
 mod offsets;
 mod positions;
 mod produce;
+pub(crate) mod producer_ids;
 pub(crate) mod redirect;
 mod sasl;
 pub(crate) mod topic_routes;

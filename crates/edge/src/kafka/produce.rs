@@ -1,5 +1,4 @@
-//! Produce and InitProducerId. Batches are validated here, so that the log never contains a batch that consumers cannot
-//! read.
+//! Produce. Batches are validated here, so that the log never contains a batch that consumers cannot read.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,15 +8,12 @@ use kafka::Header;
 use kafka::batch::Batch;
 use kafka::compression::Budget;
 use kafka::limits::COMMANDS_MAX;
-use kafka::messages::{self, InitProducerId, InitProducerIdResponse, Outcome, ProduceResponse, Produced};
-use machine::kafka::{
-    Code, Config, KafkaError, Operation, OperationResult, Produce, ProducePayload, Record, Sequenced, Source, Topic,
-};
-use machine::{Action, Body, Decision, Right, TimeMs};
+use kafka::messages::{self, Outcome, ProduceResponse, Produced};
+use machine::kafka::{Code, Config, KafkaError, Operation, Produce, ProducePayload, Record, Sequenced, Source, Topic};
+use machine::{Action, Right, TimeMs};
 
 use super::batcher::{Queued, await_result};
 use super::connection::{Connection, Response, find};
-use super::coordinator::as_coordinator;
 use super::{add, flat};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 use crate::server::error::ConnectionError;
@@ -147,32 +143,6 @@ impl Connection {
             load,
         };
         broker.batcher.queue(self.request(Operation::Produce { produce })).await
-    }
-
-    pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
-        let id = match request.transactional_id {
-            Some(id) if !id.is_empty() => Err(self.no_transactions()),
-            Some(_) | None => self.new_producer().await.map_err(as_coordinator),
-        };
-        InitProducerIdResponse {
-            code: Code::of(&id),
-            producer: id.map_or(-1, |id| id as i64),
-            ..Default::default()
-        }
-    }
-
-    /// Allocates a producer id. Clients may send this request to any node.
-    async fn new_producer(&self) -> OperationResult {
-        let (broker, send) = (&self.broker, Action::to(Right::Send));
-        if !broker.authenticator.is_still_allowed(&self.client, &send) {
-            self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        }
-        let leader = broker.cluster.status().leader.ok_or(Code::COORDINATOR_NOT_AVAILABLE)?;
-        let body = Body::Kafka(vec![self.request(Operation::NewProducer)]);
-        match broker.propose(body, leader).await? {
-            Decision::Completed(mut responses) if responses.len() == 1 => responses.remove(0),
-            _ => Err(Code::COORDINATOR_NOT_AVAILABLE.into()),
-        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! Leads Kafka clients to the cluster that has taken over from this one.
 //!
-//! Metadata and FindCoordinator name the successor's brokers, and other requests fail with errors that make clients
-//! repeat those lookups. The successor's leader epochs can be lower than this cluster's. The Java client and librdkafka
-//! ignore the epochs in Metadata versions below 9, so support for that version requires epochs that continue across a
-//! takeover. franz-go accepts a lower epoch after it has ignored five responses.
+//! Metadata and FindCoordinator name the successor's brokers, and InitProducerId returns an id from the successor. Other
+//! requests fail with errors that make clients repeat the lookups.
+//!
+//! The successor's leader epochs can be lower than this cluster's. The Java client and librdkafka ignore the epochs in
+//! Metadata versions below 9, so support for that version requires epochs that continue across a takeover. franz-go
+//! accepts a lower epoch after it has ignored five responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,12 +78,14 @@ impl SuccessorBrokers {
     }
 }
 
-async fn look_up(environment: &Environment, fence: &Fence) -> Lookup {
+/// Returns a client for the cluster that took over at `fence`.
+pub(super) fn successor_client(environment: &Environment, fence: &Fence) -> Result<Admin, client::Error> {
     let options = Options::new(&fence.addresses).named("another cluster");
-    let request = async {
-        let successor = Admin::new(environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX))?;
-        successor.here().brokers().await
-    };
+    Ok(Admin::new(environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX))?.here())
+}
+
+async fn look_up(environment: &Environment, fence: &Fence) -> Lookup {
+    let request = async { successor_client(environment, fence)?.brokers().await };
     let reason = match request.await {
         Ok(list) if list.cluster != fence.to.name() => format!("cluster {} responded at its addresses", list.cluster),
         Ok(list) if list.brokers.is_empty() => "it has no Kafka port, or is below level 3".to_owned(),
@@ -105,6 +109,7 @@ pub(super) struct Eviction {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Handshake,
+    /// A request that this cluster answers with the successor's brokers, or with a producer id from the successor.
     Lookup,
     Other,
 }
@@ -113,7 +118,7 @@ impl Purpose {
     pub fn of(request: &Request) -> Purpose {
         match request {
             Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_) => Purpose::Handshake,
-            Request::Metadata(_) | Request::FindCoordinator(_) => Purpose::Lookup,
+            Request::Metadata(_) | Request::FindCoordinator(_) | Request::InitProducerId(_) => Purpose::Lookup,
             _ => Purpose::Other,
         }
     }

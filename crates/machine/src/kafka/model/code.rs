@@ -17,6 +17,7 @@ impl Code {
     pub const REQUEST_TIMED_OUT: Code = Code(7);
     pub const MESSAGE_TOO_LARGE: Code = Code(10);
     pub const OFFSET_METADATA_TOO_LARGE: Code = Code(12);
+    pub const COORDINATOR_LOAD_IN_PROGRESS: Code = Code(14);
     pub const COORDINATOR_NOT_AVAILABLE: Code = Code(15);
     pub const NOT_COORDINATOR: Code = Code(16);
     pub const INVALID_TOPIC_EXCEPTION: Code = Code(17);

@@ -23,6 +23,15 @@ async fn follow_redirect(old: &LocalCluster, new: &LocalCluster) -> Connection {
     );
     let topic = metadata.topics.iter().find(|topic| topic.name == "t").unwrap();
     assert_eq!(topic.partitions[1].leader, metadata.brokers[0].endpoint.node);
+    // A new producer requests its id from its bootstrap server.
+    let mut bootstrap = Connection::to(old, 0).await;
+    let allocated = bootstrap.call(&InitProducerId::default()).await;
+    assert_eq!(allocated.code, Code::NONE);
+    // The successor accepts any first sequence number from a producer that it does not know.
+    let (producer, epoch, first) = (allocated.producer as u64, 0, 1);
+    let skipping = batch_of(&[("k", "lost")], 5, Some(Sequenced { producer, epoch, first }));
+    let rejected = Connection::to(new, 0).await.produce("t", skipping).await;
+    assert_eq!(rejected.code, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
     // A client that keeps using its connection is disconnected.
     stale.fetch(&fetch("t", 3)).await;
     assert_eq!(stale.send_raw(&kafka::frame(1, &fetch("t", 3))).await, None);

@@ -1,0 +1,141 @@
+//! InitProducerId: allocates the ids of idempotent producers.
+//!
+//! A producer without a transactional id sends the request to any broker to which it is connected, usually its bootstrap
+//! server, and no response can redirect it. A cluster that has handed over therefore obtains the id from its successor.
+
+use axum::extract::Request;
+use client::wire;
+use kafka::messages::{InitProducerId, InitProducerIdResponse};
+use machine::kafka::{Code, KafkaError, Operation, OperationResult};
+use machine::log::codec::Codec;
+use machine::{Action, Body, Caller, Decision, Fence, Right};
+
+use super::connection::Connection;
+use super::redirect::successor_client;
+use crate::codes::ApiError;
+use crate::http::error_sets::{WRITE, problems};
+use crate::service::Api;
+
+problems!(Problems: WRITE);
+
+/// The only error after which all clients simply repeat the request. After `NOT_COORDINATOR` or
+/// `COORDINATOR_NOT_AVAILABLE`, the Java client looks up the coordinator of a transactional id that it does not have.
+const RETRY: Code = Code::COORDINATOR_LOAD_IN_PROGRESS;
+
+impl Connection {
+    pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
+        let id = match request.transactional_id {
+            Some(id) if !id.is_empty() => Err(self.no_transactions()),
+            Some(_) | None => self.new_producer().await.map_err(as_retry),
+        };
+        InitProducerIdResponse {
+            code: Code::of(&id),
+            producer: id.map_or(-1, |id| id as i64),
+            ..Default::default()
+        }
+    }
+
+    async fn new_producer(&self) -> OperationResult {
+        let (broker, send) = (&self.broker, Action::to(Right::Send));
+        if !broker.authenticator.is_still_allowed(&self.client, &send) {
+            self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        }
+        let catalog = broker.cluster.catalog();
+        if let Some(fence) = catalog.cluster.service.successor() {
+            return self.new_producer_at_successor(fence).await.map_err(|reason| {
+                broker.log_rejected(self.transport.peer, &reason);
+                RETRY.into()
+            });
+        }
+        let leader = broker.cluster.status().leader.ok_or(RETRY)?;
+        let body = Body::Kafka(vec![self.request(Operation::NewProducer)]);
+        only_result(broker.propose(body, leader).await?)
+    }
+
+    /// Returns an id that the successor has allocated for this client's principal, or the reason for the failure.
+    async fn new_producer_at_successor(&self, fence: &Fence) -> Result<u64, String> {
+        let environment = &self.broker.environment;
+        // The lookup confirms that the successor responds at its addresses, and that it accepts Kafka clients.
+        self.broker.successor.get(environment, fence).await?;
+        let caller = self.client.principal.caller.to_bytes().into();
+        let response = async { successor_client(environment, fence)?.allocate_producer_id(caller).await };
+        let failed =
+            |reason: String| format!("the cluster that has taken over did not allocate a producer id: {reason}");
+        let response = response.await.map_err(|error| failed(error.to_string()))?;
+        u64::from_bytes(&response).map_err(|error| failed(error.to_string()))
+    }
+}
+
+fn only_result(decision: Decision) -> OperationResult {
+    match decision {
+        Decision::Completed(mut results) if results.len() == 1 => results.remove(0),
+        _ => Err(RETRY.into()),
+    }
+}
+
+/// Replaces the transient errors of a proposal, which the Java client treats as fatal in this response.
+fn as_retry(error: KafkaError) -> KafkaError {
+    match error.code {
+        Code::NOT_LEADER_OR_FOLLOWER | Code::REQUEST_TIMED_OUT | Code::KAFKA_STORAGE_ERROR => RETRY.into(),
+        _ => error,
+    }
+}
+
+/// Allocate a Kafka producer id
+///
+/// A cluster that has handed over to this cluster sends this request when one of its Kafka clients starts an idempotent
+/// producer. The request and the response are in the binary format that clusters use between each other.
+#[utoipa::path(
+    post, path = "/v1/handover/producers", tag = "migrations", operation_id = "allocate_producer_id",
+    request_body(content = Vec<u8>, description = "The producer's principal.", content_type = "application/octet-stream"),
+    responses(
+        (status = 200, description = "The id.", body = Vec<u8>, content_type = "application/octet-stream"),
+        Problems,
+    ),
+)]
+pub(crate) async fn allocate(api: Api, request: Request) -> Result<Vec<u8>, ApiError> {
+    let request = api.buffer(request, "a principal").await?;
+    let invalid =
+        |reason| ApiError::malformed(format!("the principal is invalid: {reason}; the request had no effect"));
+    let caller = Option::<Caller>::from_bytes(&request.body).map_err(|error| invalid(error.to_string()))?;
+    if let Some(reason) = caller.as_ref().and_then(Caller::validation_error) {
+        return Err(invalid(reason));
+    }
+    let operation = Operation::NewProducer;
+    let body = Body::Kafka(vec![machine::kafka::Request { caller, operation }]);
+    // A retry is always safe, because an unused id expires.
+    let unavailable = |reason: String| {
+        let detail = format!("cannot allocate a producer id: {reason}; try again");
+        ApiError::new(wire::Code::Unavailable, detail)
+    };
+    let status = api.cluster.status();
+    let decision = match status.leader {
+        Some(leader) if leader != status.node => api.cluster.propose_to(leader, &body).await,
+        Some(_) | None => api.cluster.propose(body).await,
+    };
+    match only_result(decision.map_err(|error| unavailable(error.to_string()))?) {
+        Ok(id) => Ok(id.to_bytes()),
+        Err(error) if error.code == Code::CLUSTER_AUTHORIZATION_FAILED => {
+            let detail = "the principal has neither the right `send` nor `produce`; the request had no effect";
+            Err(ApiError::new(wire::Code::PermissionDenied, detail))
+        }
+        Err(_) => Err(unavailable("the entry was not applied".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transient_errors_need_no_coordinator() {
+        for (code, expected) in [
+            (Code::NOT_LEADER_OR_FOLLOWER, Code(14)),
+            (Code::REQUEST_TIMED_OUT, Code(14)),
+            (Code::KAFKA_STORAGE_ERROR, Code(14)),
+            (Code::CLUSTER_AUTHORIZATION_FAILED, Code::CLUSTER_AUTHORIZATION_FAILED),
+        ] {
+            assert_eq!(as_retry(code.into()).code, expected);
+        }
+    }
+}
