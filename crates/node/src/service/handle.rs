@@ -40,6 +40,7 @@ use crate::pipeline::reads::{ReadIndexBatcher, Readers};
 use crate::raft::{Group, LeaderCalls, MemberView, is_alive};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
+use crate::state::cluster_reports::Period;
 use crate::state::progress::Progress;
 use crate::storage::copies::Copies;
 use crate::storage::disk_space::{DiskSpace, Purpose};
@@ -653,7 +654,8 @@ impl Overview for Handle {
 
     fn exchange_reports(&self, sender: ClusterId, report: machine::PeerReport) -> machine::PeerReport {
         let reports = &self.applied_state.cluster_reports;
-        reports.exchange(sender, report, self.metrics.clock.now())
+        let period = Period::of(&self.applied_state.catalog());
+        reports.exchange(sender, report, period, self.metrics.clock.now())
     }
 
     fn timer_backlog(&self) -> TimerBacklog {

@@ -7,13 +7,15 @@ use machine::{Catalog, NodeId, Problem, ProblemKind, Serving};
 use super::handle::Handle;
 use crate::migration::monitor::incoming::recorded_problem;
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
+use crate::state::cluster_reports::Period;
 
 /// Returns all problems that this node reports.
 pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     let (state, catalog) = (&handle.applied_state, &summary.catalog);
     let mut problems = in_state(summary, &state.duplicates());
     if handle.group.is_leader() {
-        let reported = state.cluster_reports.problems(handle.metrics.clock.now()).into_iter();
+        let (period, now) = (Period::of(catalog), handle.metrics.clock.now());
+        let reported = state.cluster_reports.problems(period, now).into_iter();
         problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
     }
     if let Some(fault) = state.service_fault(catalog) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use environment::Instant;
 use machine::limits::{MANIFEST_ITEMS_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX};
-use machine::{ChangeId, ClusterId, PeerReport, Problem};
+use machine::{Catalog, ChangeId, ClusterId, PeerReport, Problem};
 use parking_lot::Mutex;
 
 /// Time after which a report is ignored.
@@ -14,9 +14,28 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of problems that are retained from one report.
 const REPORTED_PROBLEMS_MAX: usize = 16;
 
+/// The interval between two changes of this cluster's role. A switch ends the migrations between two clusters, so the
+/// findings and reports of another period are obsolete.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Period {
+    fences: u64,
+    is_undecided: bool,
+}
+
+impl Period {
+    pub fn of(catalog: &Catalog) -> Period {
+        let service = &catalog.cluster.service;
+        Period {
+            fences: service.fences,
+            is_undecided: service.is_undecided(),
+        }
+    }
+}
+
 /// The result of the leader's latest check.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
+    pub period: Period,
     /// The problems that cannot be derived from the catalog alone.
     pub problems: Vec<Problem>,
     /// The report for each other cluster.
@@ -25,11 +44,25 @@ pub struct Findings {
     pub lags: BTreeMap<ChangeId, Duration>,
 }
 
+/// Another cluster's report.
+#[derive(Debug)]
+struct Received {
+    at: Instant,
+    period: Period,
+    report: PeerReport,
+}
+
+impl Received {
+    fn is_current(&self, period: Period, now: Instant) -> bool {
+        self.period == period && now - self.at < REPORT_LIFETIME
+    }
+}
+
 /// The findings of this node as leader, and the latest report of each other cluster.
 #[derive(Debug, Default)]
 pub struct ClusterReports {
     findings: Mutex<Findings>,
-    received: Mutex<BTreeMap<ClusterId, (Instant, PeerReport)>>,
+    received: Mutex<BTreeMap<ClusterId, Received>>,
 }
 
 impl ClusterReports {
@@ -42,7 +75,7 @@ impl ClusterReports {
     }
 
     /// Stores another cluster's report within fixed size limits, and returns this cluster's report for it.
-    pub fn exchange(&self, sender: ClusterId, mut report: PeerReport, now: Instant) -> PeerReport {
+    pub fn exchange(&self, sender: ClusterId, mut report: PeerReport, period: Period, now: Instant) -> PeerReport {
         report.applications.truncate(MANIFEST_ITEMS_MAX);
         report.problems.truncate(REPORTED_PROBLEMS_MAX);
         for Problem { message, .. } in &mut report.problems {
@@ -50,25 +83,36 @@ impl ClusterReports {
             *message = text.replace(char::is_control, " ");
         }
         let mut received = self.received.lock();
-        received.retain(|_, (at, _)| now - *at < REPORT_LIFETIME);
+        received.retain(|_, it| now - it.at < REPORT_LIFETIME);
         if received.len() < SUCCESSORS_MAX || received.contains_key(&sender) {
-            received.insert(sender, (now, report));
+            received.insert(
+                sender,
+                Received {
+                    at: now,
+                    period,
+                    report,
+                },
+            );
         }
         drop(received);
-        self.findings.lock().outgoing.get(&sender).cloned().unwrap_or_default()
+        let findings = self.findings.lock();
+        let own = findings.outgoing.get(&sender).filter(|_| findings.period == period);
+        own.cloned().unwrap_or_default()
     }
 
-    /// Returns a cluster's report and its age, unless it has expired.
-    pub fn report_of(&self, cluster: ClusterId, now: Instant) -> Option<(Duration, PeerReport)> {
-        let (at, report) = self.received.lock().get(&cluster).cloned()?;
-        (now - at < REPORT_LIFETIME).then(|| (now - at, report))
-    }
-
-    /// Returns this node's own findings, followed by those of other clusters.
-    pub fn problems(&self, now: Instant) -> Vec<Problem> {
-        let mut problems = self.findings.lock().problems.clone();
+    /// Returns a cluster's report and its age, unless it has expired or is obsolete.
+    pub fn report_of(&self, cluster: ClusterId, period: Period, now: Instant) -> Option<(Duration, PeerReport)> {
         let received = self.received.lock();
-        for (cluster, (_, report)) in received.iter().filter(|(_, (at, _))| now - *at < REPORT_LIFETIME) {
+        let current = received.get(&cluster).filter(|it| it.is_current(period, now))?;
+        Some((now - current.at, current.report.clone()))
+    }
+
+    /// Returns this node's own findings in `period`, followed by those of other clusters.
+    pub fn problems(&self, period: Period, now: Instant) -> Vec<Problem> {
+        let own = Some(self.findings()).filter(|findings| findings.period == period);
+        let mut problems = own.unwrap_or_default().problems;
+        let received = self.received.lock();
+        for (cluster, Received { report, .. }) in received.iter().filter(|(_, it)| it.is_current(period, now)) {
             let relayed = |Problem { kind, message }: &Problem| {
                 kind.with(format!("cluster {} reports: {message}", cluster.name()))
             };
@@ -80,25 +124,54 @@ impl ClusterReports {
 
 #[cfg(test)]
 mod tests {
-    use machine::ProblemKind;
+    use machine::{ProblemKind, Serving};
 
     use super::*;
 
     #[test]
     fn reports_are_bounded_and_expire() {
-        let (reports, start) = (ClusterReports::default(), Instant::default());
+        let (reports, period, start) = (ClusterReports::default(), Period::default(), Instant::default());
         let report = PeerReport {
             applications: Vec::new(),
             problems: vec![ProblemKind::MigrationStalled.with("é\u{1b}".repeat(REASON_BYTES_MAX)); 17],
         };
         for sender in 0..=SUCCESSORS_MAX as u64 {
-            reports.exchange(ClusterId(sender), report.clone(), start);
+            reports.exchange(ClusterId(sender), report.clone(), period, start);
         }
-        let problems = reports.problems(start);
+        let problems = reports.problems(period, start);
         assert_eq!(problems.len(), SUCCESSORS_MAX * REPORTED_PROBLEMS_MAX);
         let message = &problems[0].message;
         assert!(message.len() < 3 * REASON_BYTES_MAX && !message.contains(char::is_control));
-        assert_eq!(reports.problems(start + REPORT_LIFETIME), []);
-        assert_eq!(reports.report_of(ClusterId(0), start + REPORT_LIFETIME), None);
+        assert_eq!(reports.problems(period, start + REPORT_LIFETIME), []);
+        assert_eq!(reports.report_of(ClusterId(0), period, start + REPORT_LIFETIME), None);
+    }
+
+    #[test]
+    fn switch_discards_earlier_problems() {
+        let (reports, other, now) = (ClusterReports::default(), ClusterId(7), Instant::default());
+        let report = PeerReport {
+            applications: vec!["ledger".to_owned()],
+            problems: vec![ProblemKind::MigrationStalled.with("reverse migration 4".to_owned())],
+        };
+        let mut catalog = Catalog::default();
+        // A takeover begins, and then completes.
+        for serving in [Serving::TakingOver { change: ChangeId(9) }, Serving::Here] {
+            let before = Period::of(&catalog);
+            reports.publish(Findings {
+                period: before,
+                problems: report.problems.clone(),
+                outgoing: [(other, report.clone())].into(),
+                ..Findings::default()
+            });
+            assert_eq!(reports.exchange(other, report.clone(), before, now), report);
+            assert_eq!(reports.problems(before, now).len(), 2);
+
+            (catalog.cluster.service.fences, catalog.cluster.service.serving) = (1, serving);
+            let after = Period::of(&catalog);
+            assert_eq!(reports.problems(after, now), []);
+            assert_eq!(reports.report_of(other, after, now), None);
+            let empty = PeerReport::default();
+            assert_eq!(reports.exchange(other, empty.clone(), after, now), empty);
+        }
     }
 }

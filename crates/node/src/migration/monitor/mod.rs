@@ -22,7 +22,7 @@ use super::Error;
 use super::copy::Lags;
 use super::remote::RemoteClusters;
 use crate::background::StateWatch;
-use crate::state::cluster_reports::Findings;
+use crate::state::cluster_reports::{Findings, Period};
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,8 +49,15 @@ impl Monitor {
         while self.watch.pause(CHECK_INTERVAL).await {
             let catalog = self.watch.catalog();
             let (rivals, about_targets) = futures::join!(probes.check(&self, &catalog), targets.check(&self, &catalog));
-            let (mut findings, mut recipients) = (Findings::default(), Successors::new());
-            let catalog = self.watch.catalog();
+            let (period, catalog) = (Period::of(&catalog), self.watch.catalog());
+            if period != Period::of(&catalog) {
+                continue;
+            }
+            let mut findings = Findings {
+                period,
+                ..Findings::default()
+            };
+            let mut recipients = Successors::new();
             let lag_of = |id, migration: &_| self.lags.of(id, migration, self.watch.now());
             lags.check(&catalog, lag_of, self.watch.now(), &mut findings);
             for (.., migration) in catalog.migrations().filter(|(.., it)| !it.plan.from.is_empty()) {
@@ -98,7 +105,7 @@ impl Monitor {
             let addresses = backoffs
                 .get(&cluster)
                 .map_or_else(|| addresses.clone(), |it| it.rotate(addresses));
-            let sent = self.send_report(catalog.cluster.id, cluster, addresses, report);
+            let sent = self.send_report(catalog, cluster, addresses, report);
             sends.push(async move { (cluster, self.within_timeout(sent).await) });
         }
         for (cluster, result) in futures::future::join_all(sends).await {
@@ -111,7 +118,7 @@ impl Monitor {
 
     async fn send_report(
         &self,
-        own: ClusterId,
+        catalog: &Catalog,
         cluster: ClusterId,
         addresses: Vec<String>,
         report: PeerReport,
@@ -119,12 +126,12 @@ impl Monitor {
         let remote = self.identified(cluster, &addresses).await?;
         let problems = report.problems.into_iter();
         let problems = problems.filter_map(|Problem { kind, message }| Some((kind.shared_code()?, message)));
-        let request = ClusterReport::new(own.name(), report.applications, problems);
+        let request = ClusterReport::new(catalog.cluster.id.name(), report.applications, problems);
         let response = remote.exchange_reports(&request).await?;
         let problems = response.problems.into_iter().map(|it| (it.code, it.cause));
         let report = PeerReport::from_codes(response.applications, problems);
         let reports = &self.watch.state.cluster_reports;
-        reports.exchange(cluster, report, self.watch.now());
+        reports.exchange(cluster, report, Period::of(catalog), self.watch.now());
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use machine::{Catalog, Change, ChangeId, ClusterId, PeerReport, Problem, Problem
 
 use super::{Backoff, Monitor};
 use crate::migration::Error;
+use crate::state::cluster_reports::Period;
 
 /// Time without a report after which a cluster is queried instead. Release 0.2.0 sends no reports.
 const QUERY_AFTER: Duration = Duration::from_secs(5);
@@ -134,9 +135,13 @@ impl Targets {
         let mut checks = Vec::new();
         for ((&cluster, contact), expectation) in self.contacts.iter_mut().zip(expected.values()) {
             checks.push(async move {
-                query_if_silent(monitor, catalog.cluster.id, cluster, expectation, contact).await;
+                query_if_silent(monitor, catalog, cluster, expectation, contact).await;
                 let now = monitor.watch.now();
-                let report = monitor.watch.state.cluster_reports.report_of(cluster, now);
+                let report = monitor
+                    .watch
+                    .state
+                    .cluster_reports
+                    .report_of(cluster, Period::of(catalog), now);
                 let report = report.map(|(_, report)| report);
                 Some((cluster, contact.problem(cluster, expectation, report.as_ref(), now)?))
             });
@@ -148,13 +153,14 @@ impl Targets {
 /// Builds a report from the list of migrations of a cluster that has sent none recently.
 async fn query_if_silent(
     monitor: &Monitor,
-    own: ClusterId,
+    catalog: &Catalog,
     cluster: ClusterId,
     expectation: &Expectation,
     contact: &mut Contact,
 ) {
     let (reports, now) = (&monitor.watch.state.cluster_reports, monitor.watch.now());
-    let age = reports.report_of(cluster, now).map(|(age, _)| age);
+    let (own, period) = (catalog.cluster.id, Period::of(catalog));
+    let age = reports.report_of(cluster, period, now).map(|(age, _)| age);
     let is_silent = age.unwrap_or(now - contact.expected_since) >= QUERY_AFTER;
     if !is_silent || expectation.addresses.is_empty() || !contact.queries.is_due(now) {
         return;
@@ -167,7 +173,7 @@ async fn query_if_silent(
     let result: Result<Vec<MigrationRecord>, Error> = monitor.within_timeout(query).await;
     contact.queries.record(result.is_ok(), now);
     match result {
-        Ok(migrations) => drop(reports.exchange(cluster, report_from(&migrations, own), monitor.watch.now())),
+        Ok(migrations) => drop(reports.exchange(cluster, report_from(&migrations, own), period, monitor.watch.now())),
         // The cluster is running, but this cluster's nodes have no role there.
         Err(Error::Remote(error)) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
             if !expectation.reads_journal {

@@ -135,6 +135,7 @@ async fn stalled_migration_shows_in_both_clusters() {
     at_blue.ok(&["app", "remove", "ledger"]);
     for cluster in [&green, &blue] {
         finding(cluster, &environment, HealthCode::MigrationStalled).await;
+        assert!(!admin(cluster, &environment).health().await.unwrap().ok);
         let request = client::HttpRequest::get("/metrics");
         let page = admin(cluster, &environment).http().send(&request).await.unwrap().body;
         let sample = "seachange_migration_problems{code=\"migration_stalled\"} 1";
