@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use client::HttpRequest;
 use client::wire::CollectionList;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Site, import};
 use crate::binary::{assert_mentions, start_cluster};
-use crate::releases::V0_2_0;
+use crate::releases::{V0_2_0, becomes_true};
+use crate::timers::Alarm;
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada Lovelace","balance":100}"#;
 
@@ -28,6 +29,18 @@ impl Site {
         self.line
             .ok(&[&["migrate", "export", "--app", application, "--out", &path], flags].concat());
         path
+    }
+
+    /// Returns the code, name and count of each omission of an export.
+    fn omissions(&self, application: &str, flags: &[&str]) -> Value {
+        let result = self
+            .line
+            .run_json(&[&["migrate", "export", "--app", application], flags].concat());
+        assert!(result.code == 0 && !result.out.contains("omitted"), "{result:?}");
+        let lines = result.err.lines().map(|line| serde_json::from_str(line).unwrap());
+        lines
+            .map(|it: Value| json!([it["omitted"], it["name"], it["count"]]))
+            .collect()
     }
 }
 
@@ -64,6 +77,43 @@ async fn export_of_collections_loses_nothing() {
     blue.admin.http().send(&drop_original).await.unwrap();
     assert!(blue.get("/copy/documents/cover").await == cover);
     assert_eq!(blue.get("/copy/documents/cover?version=1").await, vec![0; 9]);
+    green.put("notes", "application/json", "{}").await;
+    let unselected = json!(["table", "documents.books", null]);
+    assert_eq!(green.omissions("documents", &["--table", "notes"])[0], unselected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_lists_what_it_omits() {
+    let (site, alarm) = (Site::start().await, Alarm::new(1, ""));
+    let line = &site.line;
+    line.install("ledger-1");
+    line.ok(&["app", "install", alarm.path()]);
+    line.ok(&["send", "alarm", "set", r#"{"at_ms":1,"command":"missing"}"#]);
+    line.ok(&["send", "ledger", "open", ADA]);
+    assert_eq!(site.omissions("ledger", &["--strict"]), json!([]));
+    line.ok(&["send", "ledger", "open", &ADA.replace("ada", "alan")]);
+    line.ok(&["send", "ledger", "transfer", r#"{"from":"ada","to":"alan","amount":1}"#]);
+    line.ok(&["tail", "ledger.transfers", "--consumer", "audit", "--limit", "1"]);
+    let expected = json!([["stream", "ledger.transfers", 1], ["consumers", "ledger:consumers", 1]]);
+    assert_eq!(site.omissions("ledger", &[]), expected);
+
+    let file = site.file("earlier.ndjson", "earlier");
+    let strict = ["--out", &file, "--strict", "--exclude", "ledger.transfers"];
+    let strict = [&["migrate", "export", "--app", "ledger"], &strict[..]].concat();
+    assert_mentions(&line.error(1, "failed", &strict), &["--exclude ledger:consumers"]);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "earlier");
+    line.ok(&[&strict[..], &["--exclude", "ledger:consumers"]].concat());
+    assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 2);
+
+    let has_failed = || line.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
+    assert!(becomes_true(&site.environment, has_failed).await);
+    let omissions = site.omissions("alarm", &[]);
+    let omissions = omissions.as_array().unwrap().iter().filter(|it| it[0] != "stream");
+    let expected = json!([
+        ["pending_timers", "alarm:timers", 1],
+        ["failed_timers", "alarm:failed-timers", 1]
+    ]);
+    assert_eq!(Value::from_iter(omissions.cloned()), expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,6 +185,10 @@ async fn released_node_rejects_only_extended_rows() {
     let site = Site::of(start_cluster(&binary, 1, &[], &environment).await, environment);
     site.line.install("ledger-1");
     site.line.ok(&["send", "ledger", "open", ADA]);
+    assert_eq!(
+        site.omissions("ledger", &[]),
+        json!([["expiry_times", "ledger:expiry", null]])
+    );
     let file = site.export("ledger", &[]);
     site.line.ok(&["send", "ledger", "open", &ADA.replace("ada", "alan")]);
     let done = site.line.json(&import(&file, "ledger", &["--prune"]));

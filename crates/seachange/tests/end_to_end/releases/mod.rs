@@ -68,7 +68,7 @@ async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
 }
 
 /// Returns whether the condition becomes true within `SETTLE_MAX`.
-async fn becomes_true(environment: &Environment, condition: impl Fn() -> bool) -> bool {
+pub async fn becomes_true(environment: &Environment, condition: impl Fn() -> bool) -> bool {
     let waited = environment::timeout(environment, SETTLE_MAX, async {
         while !condition() {
             environment.sleep(Duration::from_millis(20)).await;

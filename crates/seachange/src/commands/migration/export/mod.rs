@@ -2,6 +2,7 @@
 
 pub(super) mod documents;
 pub(super) mod line;
+mod omissions;
 pub(super) mod reader;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use machine::DOCUMENTS;
 
 use self::documents::{CHUNKS, HISTORY};
 use self::line::{Line, quoted};
+use self::omissions::Omission;
 use self::reader::{Pages, TableReader};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::{durable_file, output};
@@ -28,8 +30,10 @@ use crate::cli::{durable_file, output};
 Examples:
   seachange migrate export --app ledger --out ledger.ndjson
   seachange migrate export --app ledger --table accounts
+  seachange migrate export --app ledger --out ledger.ndjson --strict --exclude ledger.transfers
 
 Each line contains a row with its table, shape and expiry time. A collection is exported with its rules, files and earlier versions.
+Streams, consumers and timers are not exported. The command first lists those that the application has on standard error.
 Import the file with `seachange migrate start --from ledger.ndjson --app ledger`.")]
 pub struct ExportArguments {
     /// Name of the application
@@ -41,6 +45,12 @@ pub struct ExportArguments {
     /// Output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+    /// Write nothing and fail if the export would omit state that --exclude does not name
+    #[arg(long)]
+    pub strict: bool,
+    /// Omission to accept, as named by the error of --strict; can be repeated
+    #[arg(long, visible_alias = "accept", value_name = "NAME", requires = "strict")]
+    pub exclude: Vec<String>,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -52,12 +62,20 @@ impl ExportArguments {
     /// Fails if the cluster does not respond, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
+        let selection = Selection::fetch(&admin, &self).await?;
+        warn_if_stale(&admin).await;
+        let mut omitted = selection.omissions(&self.app).await;
+        omitted.extend(omissions::outside_tables(&admin, &self.app).await);
+        omitted.iter().for_each(|omission| omission.report(self.cluster.json));
+        if self.strict {
+            omissions::require_accepted(&omitted, &self.exclude)?;
+        }
         let Some(path) = &self.out else {
-            return self.export(&admin, std::io::stdout()).await.map(drop);
+            return self.export(&selection, std::io::stdout()).await.map(drop);
         };
         let cannot_write = || format!("cannot write {}", path.display());
         let destination = Destination::create(path).with_context(cannot_write)?;
-        let count = self.export(&admin, &destination.file).await?;
+        let count = self.export(&selection, &destination.file).await?;
         destination.complete().with_context(cannot_write)?;
         let count = output::grouped(count);
         output::progress(format!("exported {count} rows to {}", path.display()));
@@ -65,46 +83,103 @@ impl ExportArguments {
     }
 
     /// Writes the selected tables to `out`, and returns the number of rows.
-    async fn export(&self, admin: &Admin, out: impl Write) -> anyhow::Result<u64> {
-        let reader = TableReader::new(admin, &self.app).await?;
-        warn_if_stale(admin).await;
-        let mut collections = Vec::new();
-        if self.app == DOCUMENTS {
-            let list: CollectionList = admin.http().get_json("/v1/collections").await?;
-            collections = list.collections;
-        }
-        let mut tables: Vec<&str> = self.tables.iter().map(String::as_str).collect();
-        if tables.is_empty() {
-            let is_own = |table: &&str| collections.is_empty() || !documents::is_internal(table);
-            tables.extend(reader.tables().filter(is_own));
-        } else if collections.is_empty() && !tables.contains(&CHUNKS) && reader.tables().any(|name| name == CHUNKS) {
-            output::progress(format!(
-                "warning: the export omits the application's blobs. To include them, add --table {CHUNKS}."
-            ));
-        }
+    async fn export(&self, selection: &Selection<'_>, out: impl Write) -> anyhow::Result<u64> {
+        let Selection {
+            reader,
+            collections,
+            tables,
+        } = selection;
+        let lacked_expiry_times = reader.lacks_expiry_times();
         let mut exporter = Exporter {
-            reader: &reader,
+            reader,
             out: BufWriter::new(out),
             count: 0,
-            adds_chunks: !tables.contains(&CHUNKS),
-            adds_history: !tables.contains(&HISTORY),
+            adds_chunks: !selection.has(CHUNKS),
+            adds_history: !selection.has(HISTORY),
             uploads: BTreeSet::new(),
         };
         let mut exported = BTreeSet::new();
-        for table in tables.into_iter().filter(|table| exported.insert(*table)) {
-            match collections.iter().find(|collection| collection.name == table) {
+        for table in tables.iter().filter(|table| exported.insert(*table)) {
+            match collections.iter().find(|collection| collection.name == *table) {
                 Some(collection) => exporter.write_collection(collection).await?,
                 None => exporter.write_table(table).await?,
             }
         }
         exporter.out.flush()?;
-        if reader.lacks_expiry_times() {
-            output::progress(
-                "warning: the export has no expiry times, because the node runs a release before 0.3.0. To keep them, \
-                 upgrade the node, or migrate from the running cluster.",
-            );
+        // During a rolling upgrade, a later page can come from a node of an earlier release.
+        if reader.lacks_expiry_times() && !lacked_expiry_times {
+            let omission = Omission::of_expiry_times(&self.app);
+            omission.report(self.cluster.json);
+            if self.strict && !self.exclude.contains(&omission.name) {
+                anyhow::bail!("the export is incomplete, because a node of an earlier release responded: try again");
+            }
         }
         Ok(exporter.count)
+    }
+}
+
+/// The tables to export.
+struct Selection<'a> {
+    reader: TableReader<'a>,
+    /// All collections, if the application is the built-in one.
+    collections: Vec<Collection>,
+    tables: Vec<String>,
+}
+
+impl<'a> Selection<'a> {
+    async fn fetch(admin: &'a Admin, arguments: &'a ExportArguments) -> Result<Selection<'a>, client::Error> {
+        let reader = TableReader::new(admin, &arguments.app).await?;
+        let mut collections = Vec::new();
+        if arguments.app == DOCUMENTS {
+            let list: CollectionList = admin.http().get_json("/v1/collections").await?;
+            collections = list.collections;
+        }
+        let tables = arguments.tables.clone();
+        let mut selection = Selection {
+            reader,
+            collections,
+            tables,
+        };
+        if selection.tables.is_empty() {
+            selection.tables = selection.selectable().map(str::to_owned).collect();
+        }
+        Ok(selection)
+    }
+
+    /// Returns all tables, except those that are exported as part of each collection.
+    fn selectable(&self) -> impl Iterator<Item = &str> {
+        (self.reader.tables()).filter(|table| self.collections.is_empty() || !documents::is_internal(table))
+    }
+
+    fn has(&self, table: &str) -> bool {
+        self.tables.iter().any(|selected| selected == table)
+    }
+
+    /// Returns the tables that are not selected, and the expiry times if the node cannot export them.
+    async fn omissions(&self, application: &str) -> Vec<Omission> {
+        let unselected = |table: &str| {
+            let content = if table == CHUNKS {
+                ", which stores the application's blobs"
+            } else {
+                ""
+            };
+            let message = format!("table {table}{content}. To include it, add --table {table}");
+            Omission::new("table", format!("{application}.{table}"), None, message)
+        };
+        let mut omissions: Vec<_> = self
+            .selectable()
+            .filter(|table| !self.has(table))
+            .map(unselected)
+            .collect();
+        if let Some(table) = self.tables.first() {
+            self.reader.detect_release(table).await;
+        }
+        omissions.extend(
+            self.reader
+                .lacks_expiry_times()
+                .then(|| Omission::of_expiry_times(application)),
+        );
+        omissions
     }
 }
 

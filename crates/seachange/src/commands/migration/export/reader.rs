@@ -52,6 +52,12 @@ impl<'a> TableReader<'a> {
         self.is_legacy.load(Ordering::Relaxed)
     }
 
+    /// Reads an empty page of `table`, so that [`Self::lacks_expiry_times`] is known before any row is read.
+    pub async fn detect_release(&self, table: &str) {
+        // Reading the table fails in the same way, and reports the error.
+        let _ = self.pages(table, &char::MAX.to_string()).next().await;
+    }
+
     /// Starts reading the rows whose keys have `prefix`.
     pub fn pages(&self, table: &str, prefix: &str) -> Pages<'_> {
         let mut parameters = ExportParameters::default();
