@@ -214,13 +214,13 @@ impl Command {
         match self {
             Command::Start(arguments) => Some(&arguments.remote),
             Command::Stop(arguments) | Command::Compare(arguments) => Some(&arguments.remote),
+            Command::Switch(arguments) => Some(&arguments.remote),
             Command::Revert(arguments) => Some(&arguments.remote),
             Command::Finalize(arguments) => Some(&arguments.remote),
             Command::Show { .. }
             | Command::Pause(_)
             | Command::Resume(_)
             | Command::Export(_)
-            | Command::Switch(_)
             | Command::Reopen(_)
             | Command::Forget(_) => None,
         }
@@ -240,7 +240,7 @@ impl Command {
                 compare::run(&admin, &migration, &cluster, remote, &environment).await
             }
             Command::Export(arguments) => arguments.run(environment).await,
-            Command::Switch(arguments) => arguments.run(environment).await,
+            Command::Switch(arguments) => arguments.run(remote, environment).await,
             Command::Revert(arguments) => arguments.run(remote, environment).await,
             Command::Finalize(arguments) => arguments.finalize(remote, environment).await,
             Command::Reopen(arguments) => arguments.run(environment).await,

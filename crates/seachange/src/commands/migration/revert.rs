@@ -11,7 +11,7 @@ use environment::Environment;
 
 use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
-use super::switch::{TakeoverFlags, find_takeover, last_takeover, show, wait, wait_for_reverse_sync};
+use super::switch::{REPORTED, TakeoverFlags, find_takeover, last_takeover, show, wait, wait_for_reverse_sync};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
@@ -144,13 +144,16 @@ impl RevertArguments {
         let previous = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
         wait_for_reverse_sync(&previous, &status.cluster, &environment).await?;
         if is_dry_run {
-            return super::dry_run::run(&previous, &request, &self.cluster).await;
+            return super::dry_run::run(&previous, async { Ok(admin) }, &request, &self.cluster).await;
         }
         let is_old_release = !self.cluster.json && matches!(lineage(&previous).await, Ok(None));
+        let unenforced = if is_old_release {
+            super::dry_run::unenforced(&previous, &request).await?
+        } else {
+            Default::default()
+        };
         let id = previous.take_over(&request).await?.change;
-        if is_old_release {
-            super::dry_run::report_missing_checks();
-        }
+        super::dry_run::report(&unenforced, &REPORTED);
         wait(&previous, id, &self.cluster, &environment).await
     }
 }

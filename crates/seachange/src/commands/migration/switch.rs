@@ -6,6 +6,7 @@ use client::Admin;
 use client::wire::{ServedBy, Stage, TakeoverFindingStatus, TakeoverRecord, TakeoverRequest};
 use environment::Environment;
 
+use super::remote::{Remote, RemoteFlags};
 use super::{POLL_INTERVAL, dry_run};
 use crate::cli::connection::{ClusterFlags, address};
 use crate::cli::exit::CliError;
@@ -17,7 +18,7 @@ const REVERSE_SYNC_TIME_MAX: Duration = Duration::from_secs(5);
 /// The time without a response or progress after which the command reports a problem.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The findings that are printed after a switch.
-const REPORTED: [TakeoverFindingStatus; 4] = [
+pub(super) const REPORTED: [TakeoverFindingStatus; 4] = [
     TakeoverFindingStatus::Accepted,
     TakeoverFindingStatus::Change,
     TakeoverFindingStatus::Warning,
@@ -45,6 +46,8 @@ pub struct SwitchArguments {
     /// accept writes
     #[arg(long, conflicts_with = "dry_run")]
     pub force: bool,
+    #[command(flatten)]
+    pub remote: RemoteFlags,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -79,7 +82,7 @@ impl SwitchArguments {
     ///
     /// # Errors
     /// Fails if a cluster rejects the request or does not respond.
-    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+    pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         if self.force {
             let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
@@ -93,7 +96,13 @@ impl SwitchArguments {
         let is_dry_run = self.takeover.dry_run;
         let request = self.takeover.into_request(self.from);
         if is_dry_run {
-            return dry_run::run(&admin, &request, &self.cluster).await;
+            return dry_run::run(
+                &admin,
+                remote.cluster_at(&admin, &request.from),
+                &request,
+                &self.cluster,
+            )
+            .await;
         }
         // The cluster repeats the checks. The command fetches the findings only to report them.
         let findings = if self.cluster.json {
@@ -101,13 +110,15 @@ impl SwitchArguments {
         } else {
             dry_run::fetch(&admin, &request).await?
         };
-        let id = admin.take_over(&request).await?.change;
-        match &findings {
-            Some(findings) => dry_run::report(findings, &[TakeoverFindingStatus::Waiting]),
-            None => dry_run::report_missing_checks(),
-        }
+        let unenforced = match findings {
+            Some(_) => Default::default(),
+            None => dry_run::unenforced(&admin, &request).await?,
+        };
+        let (id, findings) = (admin.take_over(&request).await?.change, findings.unwrap_or_default());
+        dry_run::report(&findings, &[TakeoverFindingStatus::Waiting]);
+        dry_run::report(&unenforced, &REPORTED);
         wait(&admin, id, &self.cluster, &environment).await?;
-        dry_run::report(&findings.unwrap_or_default(), &REPORTED);
+        dry_run::report(&findings, &REPORTED);
         Ok(())
     }
 }

@@ -4,8 +4,8 @@ use client::wire::TakeoverFindingStatus;
 use client::{Admin, Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
-use super::{V0_2_0, becomes_true, install, ok};
-use crate::binary::{CommandLine, program, start_cluster};
+use super::{V0_2_0, becomes_true, install, ok, open_account, replace};
+use crate::binary::{CommandLine, assert_mentions, program, start_cluster};
 use crate::load::Load;
 use crate::switch::verification::{dry_run, findings};
 use crate::timers::Alarm;
@@ -103,6 +103,11 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     target.ok(&["migrate", "start", "--from", from, "--app", "alarm", "--follow"]);
 
     let switch = ["migrate", "switch", "--from", from];
+    let report = dry_run(&target, 1, &switch);
+    assert_eq!(
+        findings(&report, TakeoverFindingStatus::Blocked),
+        [("unportable_timers", "alarm", None)]
+    );
     // The list of the checks that 0.2.0 lacks precedes the error.
     let refusal = target.run(&switch);
     assert_eq!(refusal.code, 1, "{refusal:?}");
@@ -112,6 +117,129 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     assert!(error[0].contains("seachange app timers failed alarm"), "{refusal:?}");
     source.ok(&["app", "timers", "cancel", "alarm", "1"]);
     target.ok(&switch);
+    green.stop().await;
+    blue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_lists_losses_for_0_2_0() {
+    use TakeoverFindingStatus::{Accepted, Blocked, Loss, Unverified, Warning};
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let blue = start_cluster(program(), 1, &[], &environment).await;
+    let green = start_cluster(&old, 1, &[], &environment).await;
+    let (source, target, from) = (CommandLine::of(&blue), CommandLine::of(&green), blue.nodes()[0].http());
+    source.install("ledger-1");
+    source.install("counter-wat");
+    install(&old, &green, "ledger-1");
+    open_account(program(), &blue, "ada");
+    open_account(program(), &blue, "bob");
+    source.ok(&["send", "ledger", "transfer", r#"{"from":"ada","to":"bob","amount":1}"#]);
+    source.ok(&["tail", "ledger.transfers", "--consumer", "audit", "--limit", "1"]);
+    source.ok(&["topic", "create", "orders"]);
+    source.ok(&["settings", "set", "stream-retain-hours", "48"]);
+    let start = ["migrate", "start", "--from", from, "--app", "ledger", "--follow"];
+    let filter = r#"if .key == "bob" then null else .document end"#;
+    ok(
+        &old,
+        &green,
+        &[&start[..], &["--table", "accounts", "--transform", filter]].concat(),
+    );
+
+    let mut switch = vec!["migrate", "switch", "--from", from];
+    let report = dry_run(&target, 1, &[&switch[..], &["--exclude", "typo"]].concat());
+    let losses = [
+        ("table", "counter.counters", None),
+        ("stream", "ledger.transfers", Some(1)),
+        ("topic", "orders", None),
+    ];
+    assert_eq!(findings(&report, Loss), losses);
+    let warnings = [
+        ("filtered_rows", "ledger.accounts:filtered", Some(1)),
+        ("missing_application", "counter", None),
+        ("reset_consumer", "ledger.transfers", Some(0)),
+        ("different_setting", "stream-retain-hours", None),
+        ("no_revert", "ledger", None),
+        ("unmatched_name", "typo", None),
+    ];
+    assert_eq!(findings(&report, Warning), warnings);
+    assert!(!report.ready && !report.can_revert);
+    let missing = findings(&report, Unverified);
+    let is_missing = |check| missing.iter().any(|(code, ..)| *code == check);
+    assert!(is_missing("unverified_rows") && !is_missing("unverified_expiry"));
+
+    // The destination requires exactly the names that the dry run lists.
+    for (_, name, _) in losses {
+        assert_eq!(target.run(&switch).code, 1, "{switch:?}");
+        switch.extend(["--exclude", name]);
+    }
+    assert_eq!(findings(&dry_run(&target, 0, &switch), Accepted), losses);
+    let switched = target.run(&switch);
+    assert_eq!(switched.code, 0, "{switched:?}");
+    assert_mentions(&switched.err, &["ledger.accounts"]);
+    assert_eq!(
+        findings(&dry_run(&target, 1, &switch), Blocked),
+        [("not_ready", "", None)]
+    );
+    green.stop().await;
+    blue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unverified_reverse_migration_can_be_replaced() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let mut blue = start_cluster(&old, 1, &[], &environment).await;
+    let green = start_cluster(program(), 1, &[], &environment).await;
+    install(&old, &blue, "ledger-1");
+    install(program(), &green, "ledger-1");
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (from, back) = (blue.nodes()[0].http().to_owned(), green.nodes()[0].http());
+    let transfer = ["send", "ledger", "transfer", r#"{"from":"ada","to":"bob","amount":1}"#];
+    open_account(&old, &blue, "ada");
+    open_account(&old, &blue, "bob");
+    at_blue.ok(&transfer);
+    let forward = at_green.json(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    at_green.ok(&["migrate", "switch", "--from", &from]);
+    let revert = ["migrate", "revert"];
+    let is_unverified = || {
+        let report = dry_run(&at_green, 0, &revert);
+        report.findings.into_iter().find(|it| it.code == "unverified_rows")
+    };
+    assert!(is_unverified().is_some());
+    replace(&mut blue, 0, program()).await;
+    assert!(becomes_true(&environment, || at_blue.run(&["level", "raise"]).code == 0).await);
+    at_green.ok(&transfer);
+
+    let id = at_blue.json(&["migrate", "show"])["id"].to_string();
+    let stop = ["migrate", "stop", &id];
+    let start = [
+        "migrate",
+        "start",
+        "--from",
+        back,
+        "--app",
+        "ledger",
+        "--follow",
+        "--overwrite",
+    ];
+    let compare = ["migrate", "compare", &forward["id"].to_string()];
+    let is_replicated = || at_green.run(&compare).code == 0;
+    assert!(becomes_true(&environment, is_replicated).await);
+    for advice in [is_unverified().unwrap().message, at_green.run(&compare).err] {
+        assert_mentions(&advice, &[&stop.join(" "), &start.join(" ")]);
+    }
+    at_blue.ok(&stop);
+    at_green.ok(&transfer);
+    assert_eq!(at_blue.json(&start)["verdict"]["state"], "equal");
+    assert_eq!(is_unverified(), None);
+    at_green.ok(&transfer);
+    at_green.ok(&revert);
+    assert_eq!(
+        at_blue.json(&["get", "ledger", "accounts", "bob"])["document"]["balance"],
+        1004
+    );
+    assert_eq!(at_blue.ok(&["tail", "ledger.transfers"]).lines().count(), 4);
     green.stop().await;
     blue.stop().await;
 }

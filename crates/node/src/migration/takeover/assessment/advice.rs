@@ -206,13 +206,18 @@ fn unverified(assessment: Assessment<'_>, id: ChangeId, migration: &Migration, s
         format!("migration {id} began below level {required}")
     };
     let remedy = if source.min(catalog.cluster.level) < required {
-        ""
+        String::new()
     } else {
-        ", or stop the migration and start a new one with --overwrite"
+        format!(
+            ". To replace the migration with a verified one, run `seachange migrate stop {id}` and \
+             `seachange migrate start --from {} --app {name} --follow --overwrite`, with its tables and transforms",
+            migration.plan.from.join(",")
+        )
     };
     let message = format!(
         "the rows of {name} are not verified with digests, because {cause}. Rows that exist only at the destination are not \
-         detected, and moves between versions do not run. Use `seachange migrate compare {id}`{remedy}"
+         detected, and moves between versions do not run. Run `seachange migrate compare {id}` on the cluster that \
+         takes over{remedy}"
     );
     findings.push(Finding::new(
         "unverified_rows",

@@ -11,9 +11,9 @@ use client::wire::{
     TableList, from_base64,
 };
 use environment::Environment;
-use machine::MigrationTable;
 use machine::log::codec::Codec;
 use machine::migration::model::mapping::Mapping;
+use machine::{Feature, Level, MigrationTable};
 
 use self::keys::Side;
 use super::remote::Remote;
@@ -161,6 +161,9 @@ impl Comparison<'_> {
                  changes to transformed tables are unverified."
             ));
         }
+        if !has_ended && details.verdict.is_none() {
+            self.explain_unverified(&details).await?;
+        }
         let totals = self.compare_rows(&details, |_| true).await?;
         let (rows, count) = (output::grouped(totals.rows), totals.different);
         if totals.is_truncated {
@@ -191,8 +194,32 @@ impl Comparison<'_> {
                  migration that follows its source verifies transformed tables too.";
             return Err(CliError::failed("nothing was compared: every table is unverified", remedy).into());
         }
-        output::progress("unverified: expiry times, which only a running migration at level 3 compares");
+        output::progress("unverified: expiry times, which only a running verified migration compares");
         self.print(format!("{rows} rows are identical in both clusters."))
+    }
+
+    /// Explains why a running migration has no digests, if the clusters' levels no longer prevent them.
+    async fn explain_unverified(&self, details: &MigrationDetails) -> anyhow::Result<()> {
+        let (ours, theirs) = futures::try_join!(self.target.level(), self.source.level())?;
+        let required = Feature::VerifiedMigrations.level();
+        if Level(ours.level.min(theirs.level)) < required {
+            return Ok(());
+        }
+        let MigrationRecord {
+            id, application, from, ..
+        } = &details.record;
+        let cause = match details.reverse_since {
+            Some(_) => "reverses a migration that was not verified".to_owned(),
+            None => format!("began below level {required}"),
+        };
+        output::progress(format!(
+            "unverified: migration {id} has no digests, because it {cause}. To replace it with a verified one, run \
+             `seachange migrate stop {id}` and `seachange migrate start --from {} --app {} --follow --overwrite` on the \
+             cluster that receives the rows, with the migration's tables and transforms.",
+            output::one_line(&from.join(",")),
+            output::one_line(application)
+        ));
+        Ok(())
     }
 
     /// Prints a summary. With `--json`, the output consists only of the differing keys.
