@@ -154,12 +154,21 @@ async fn map_splits_rows_and_follows_lookups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn table_without_inverse_is_named() {
+async fn missing_and_wrong_inverses_are_named() {
     let (blue, green) = tokio::join!(Side::start(), Side::start());
     blue.put("orders/documents/1", json!({"items": 1})).await;
-    let flags = ["--app", "documents", "--follow", "--map", "orders={document}"];
-    let id = green.migrate("start", &blue, &flags)["id"].to_string();
+    blue.put("users/documents/Ada", json!({})).await;
+    let flags = [
+        ["--app", "documents"],
+        ["--map", "orders={document}"],
+        ["--map", "users={key: (.key | ascii_downcase), document}"],
+        ["--reverse-map", "users={document}"],
+    ];
+    let id = green.migrate("start", &blue, &[flags.as_flattened(), &["--follow"]].concat())["id"].to_string();
     let switch = ["migrate", "switch", "--from", &blue.cluster.addresses()[0]];
+    let loss = "documents.users:irreversible";
+    assert_mentions(&green.line.fails(1, &switch), &[loss]);
+    let switch = [&switch[..], &["--exclude", loss]].concat();
     green.line.ok(&["migrate", "pause", &id]);
     assert_mentions(&green.line.fails(1, &switch), &["migrate resume"]);
     green.line.ok(&["migrate", "resume", &id]);
@@ -200,4 +209,10 @@ async fn selected_collection_retains_files_and_history() {
         .await
         .unwrap();
     assert_eq!(history["rows"].as_array().map(Vec::len), Some(1), "{history}");
+
+    let second = green.migrate("start", &blue, &["--app", "documents", "--table", "notes", "--history"]);
+    assert_eq!(green.get("notes/documents/a?version=1").await, json!({"edition": 1}));
+    assert_eq!(green.get("titles/documents/a?version=1").await, json!({"edition": 11}));
+    let mut targets = second["targets"].as_array().unwrap().iter();
+    assert!(targets.all(|target| target["target_only"] == 0), "{second}");
 }

@@ -46,6 +46,8 @@ pub(crate) async fn plan_migration(
     } else {
         Vec::new()
     };
+    // If the version changes from here on, the first page is checked against the mapping.
+    let local_version = (api.cluster.catalog().active_version(&requested.application)).map(|it| it.manifest.version);
     let (tables, mapping) = tables::select(api, context, &source, &requested).await?;
     let whole = events && requested.tables.iter().all(|table| table.command.is_none());
     if requested.follow && whole {
@@ -79,6 +81,9 @@ pub(crate) async fn plan_migration(
                 concurrency: requested.concurrency.unwrap_or_default(),
                 page_size: requested.page_size.unwrap_or_default(),
                 mirrors_source: false,
+                source_version: Some(source.layout.version),
+                source_shapes: source.layout.tables,
+                local_version,
             };
             Body::Replicate(Replicate::Plan { plan, options, mapping })
         }
@@ -120,6 +125,9 @@ pub(crate) async fn plan_additional(
                 overwrite: replication.options.overwrite || parent_plan.since.is_some(),
                 source_history: history,
                 mirrors_source: false,
+                source_version: Some(source.layout.version),
+                source_shapes: source.layout.tables,
+                local_version: None,
                 ..replication.options.clone()
             };
             let mapping = replication.mapping.for_new_tables(plan.tables.len());

@@ -35,6 +35,12 @@ impl Run {
 
     pub(super) fn with_transform_at(level: Level) -> Run {
         let mut run = Run::at(level);
+        run.install_transform();
+        run.switched(1, 1, &[]);
+        run
+    }
+
+    pub(super) fn install_transform(&mut self) {
         let transform = Manifest {
             application: TRANSFORM.into(),
             commands: vec![],
@@ -43,14 +49,12 @@ impl Run {
             streams: vec![],
             ..Run::manifest(1, 1, &[])
         };
-        let Decision::Planned(change) = run.plan_manifest(transform) else {
+        let Decision::Planned(change) = self.plan_manifest(transform) else {
             panic!("the plan was rejected");
         };
-        run.ready(1, change);
-        run.ready(2, change);
-        assert_eq!(run.step(change, Step::Switch), "done");
-        run.switched(1, 1, &[]);
-        run
+        self.ready(1, change);
+        self.ready(2, change);
+        assert_eq!(self.step(change, Step::Switch), "done");
     }
 
     /// Plans version 2, which accepts only version 3 of `put`.

@@ -2,42 +2,22 @@
 
 use proptest::prelude::*;
 
+use super::migration_fixtures::{MockJq, from_version, install_notes, plan, split, table, with_rules};
 use super::*;
 use crate::command::context::{CommandContext, Tables};
 use crate::limits::{LOOKUPS_MAX, MAPPED_ROWS_MAX, MAPPING_BYTES_MAX};
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::{Lookup, MappedRow, MappedTable, Mapping, PatchedRow, TableMapping};
 
-/// The mock application, with a jq interpreter that understands only JSON literals and `.`.
-struct Literals(Notes);
-
-impl Applications for Literals {
-    fn call(
-        &mut self,
-        manifest: &Manifest,
-        code: &Code,
-        call: Call<'_>,
-        context: &mut dyn Context,
-    ) -> Result<CallOutcome, CallError> {
-        let (TRANSFORM, Call::Query { payload, .. }) = (manifest.application.as_str(), &call) else {
-            return self.0.call(manifest, code, call, context);
-        };
-        let length = u32::from_le_bytes(payload[..4].try_into().unwrap()) as usize;
-        let (program, input) = std::str::from_utf8(&payload[4..]).unwrap().split_at(length);
-        let output = match program {
-            "[.\n]" => format!("[{input}]"),
-            "[(true\n) | not\n]" => "[false]".to_owned(),
-            "[(false\n) | not\n]" => "[true]".to_owned(),
-            literal => literal.to_owned(),
-        };
-        Ok(CallOutcome::Done(output.into()))
-    }
-
-    fn ready(&mut self, _: &Manifest, _: &Code) -> Result<(), CallError> {
-        Ok(())
-    }
-
-    fn end_entry(&mut self) {}
+/// A jq interpreter that understands only JSON literals and `.`.
+fn literals(program: &str, input: &str) -> CallOutcome {
+    let output = match program {
+        "[.\n]" => format!("[{input}]"),
+        "[(true\n) | not\n]" => "[false]".to_owned(),
+        "[(false\n) | not\n]" => "[true]".to_owned(),
+        literal => literal.to_owned(),
+    };
+    CallOutcome::Done(output.into())
 }
 
 fn level_3() -> Run {
@@ -46,7 +26,7 @@ fn level_3() -> Run {
 
 fn with_context<T>(run: &Run, act: impl FnOnce(&mut CommandContext<'_>) -> T) -> T {
     let tables = Tables::of(run.machine.catalog(), "notes").unwrap();
-    let mut applications = Literals(Notes::default());
+    let mut applications = MockJq(literals);
     act(&mut CommandContext::reading(
         &tables,
         &run.rows,
@@ -54,31 +34,6 @@ fn with_context<T>(run: &Run, act: impl FnOnce(&mut CommandContext<'_>) -> T) ->
         TimeMs(0),
         Index(0),
     ))
-}
-
-fn table(from: &str, to: &str) -> MigrationTable {
-    MigrationTable {
-        from: from.into(),
-        to: to.into(),
-        program: String::new(),
-        undo: String::new(),
-        command: String::new(),
-    }
-}
-
-fn plan(tables: Vec<MigrationTable>) -> PlanMigration {
-    PlanMigration {
-        application: "notes".into(),
-        from: vec!["source:1".into()],
-        cluster: ClusterId(8),
-        tables,
-        streams: vec![],
-        since: None,
-        follow: true,
-        whole: true,
-        rate: 1,
-        deadline: None,
-    }
 }
 
 fn image(document: &str) -> RowImage {
@@ -107,13 +62,6 @@ fn shown(rows: &[MappedRow]) -> Vec<String> {
     rows.collect()
 }
 
-fn with_rules(rules: TableMapping) -> Mapping {
-    Mapping {
-        tables: vec![rules],
-        ..Mapping::default()
-    }
-}
-
 fn with_map(program: &str) -> Mapping {
     with_rules(TableMapping {
         map: program.into(),
@@ -129,61 +77,12 @@ fn lookup(name: &str, key: &str) -> Lookup {
     }
 }
 
-/// Returns the moves of the field `color` to the table `colors`.
-fn split() -> Vec<TableMove> {
-    let fields = vec!["/color".to_owned()];
-    let one = |to: &str, program| {
-        let direction = Direction {
-            key: None,
-            document: Some(program),
-        };
-        TableMove {
-            from: "notes".into(),
-            to: to.into(),
-            since: Version(2),
-            forward: direction.clone(),
-            back: direction,
-        }
-    };
-    let rest = MoveProgram::Keep { fields: fields.clone() };
-    vec![one("notes", rest), one("colors", MoveProgram::Pick { fields })]
-}
-
 /// Creates a cluster whose first version has the tables `notes` and `colors` in `shape`, and declares `moves`.
 fn later_cluster(version: u32, shape: u16, moves: Vec<TableMove>) -> Run {
     let mut run = Run::at(Level(3));
-    let mut manifest = Run::manifest(version, shape, if shape == 1 { &[] } else { &[1] });
-    manifest.tables.push(TableSpec {
-        name: "colors".into(),
-        ..manifest.tables[0].clone()
-    });
-    let contract = Contract {
-        moves,
-        ..Contract::default()
-    };
-    let decision = run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
-        plan: PlanApplication {
-            manifest,
-            code: Code::Native,
-            finalize: false,
-        },
-        safeguards: Safeguards {
-            contract: Some(Box::new(contract)),
-            ..Safeguards::default()
-        },
-    }));
-    let Decision::Planned(change) = decision else {
-        panic!("the plan was rejected: {decision:?}");
-    };
-    run.ready(1, change);
-    run.ready(2, change);
-    assert_eq!(run.step(change, Step::Switch), "done");
+    let manifest = Run::manifest(version, shape, if shape == 1 { &[] } else { &[1] });
+    install_notes(&mut run, manifest, moves);
     run
-}
-
-fn from_version(run: &Run, version: u32) -> Result<Mapping, String> {
-    let tables = [("notes".to_owned(), Shape(1))].into();
-    Mapping::between(run.machine.catalog(), "notes", Version(version), &tables)
 }
 
 #[test]
@@ -230,6 +129,8 @@ fn dependent_generations_of_moves_are_refused() {
 fn reversing_twice_restores_the_mapping() {
     let filtered = TableMapping {
         filter: "true".into(),
+        scope: Some(vec!["there/".into()]),
+        reverse_scope: Some(vec!["back/".into()]),
         ..TableMapping::default()
     };
     let mapped = TableMapping {

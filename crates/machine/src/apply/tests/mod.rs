@@ -26,6 +26,7 @@ mod level;
 mod limits;
 mod mapping;
 mod members;
+mod migration_fixtures;
 mod migrations;
 mod moves;
 mod preview;

@@ -13,13 +13,21 @@ impl Mapping {
     /// # Errors
     /// Returns every reason why there is no inverse.
     pub fn reverse(&self, tables: &[MigrationTable]) -> Result<(Vec<MigrationTable>, Mapping), Vec<String>> {
+        self.reverse_tables(tables.iter().enumerate())
+    }
+
+    /// Like [`Mapping::reverse`], but only for the given tables, each with its position in the plan.
+    pub(crate) fn reverse_tables<'t>(
+        &self,
+        tables: impl Iterator<Item = (usize, &'t MigrationTable)>,
+    ) -> Result<(Vec<MigrationTable>, Mapping), Vec<String>> {
         let mut reasons = if self.moves_backward {
             Vec::new()
         } else {
             self.irreversible_moves()
         };
         let mut reversed: Vec<Reversed> = Vec::new();
-        for (position, spec) in tables.iter().enumerate() {
+        for (position, spec) in tables {
             if let Some(reason) = self.irreversible_table(spec, position) {
                 reasons.push(format!("table {} {reason}", spec.from));
                 continue;
@@ -68,7 +76,7 @@ impl Mapping {
     }
 
     /// Returns the reason why a table's rules have no inverse, as the predicate of a sentence about the table.
-    fn irreversible_table(&self, spec: &MigrationTable, position: usize) -> Option<&'static str> {
+    pub(crate) fn irreversible_table(&self, spec: &MigrationTable, position: usize) -> Option<&'static str> {
         let rules = self.rules(position);
         let programs = [&spec.program, &spec.undo, &rules.map, &rules.reverse_map];
         let is_plain = programs.iter().all(|program| program.is_empty()) && spec.from == spec.to;
@@ -109,6 +117,8 @@ impl Mapping {
                 reverse_map: rules.map.clone(),
                 reverse_filter: rules.filter.clone(),
                 reverse_lookups: rules.lookups.clone(),
+                scope: rules.reverse_scope.clone(),
+                reverse_scope: rules.scope.clone(),
                 ..TableMapping::default()
             };
             (table, rules)

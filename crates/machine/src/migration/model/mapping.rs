@@ -50,6 +50,11 @@ pub struct TableMapping {
     pub reverse_filter: String,
     /// In a reverse migration, the lookups of the migration that it reverses.
     pub reverse_lookups: Vec<Lookup>,
+    /// The key prefixes of the rows to migrate, or `None` for all rows. Other rows count as filtered, but unlike a filter,
+    /// the scope does not remove their existing copies.
+    pub scope: Option<Vec<String>>,
+    /// The scope in the opposite direction.
+    pub reverse_scope: Option<Vec<String>>,
 }
 record!(TableMapping {
     filter,
@@ -58,8 +63,18 @@ record!(TableMapping {
     lookups,
     targets,
     reverse_filter,
-    reverse_lookups
+    reverse_lookups,
+    scope,
+    reverse_scope
 });
+
+impl TableMapping {
+    /// Returns whether a source row is in the [scope](TableMapping::scope).
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
+        let scope = self.scope.as_ref();
+        scope.is_none_or(|prefixes| prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes())))
+    }
+}
 
 static NO_RULES: TableMapping = TableMapping {
     filter: String::new(),
@@ -69,6 +84,8 @@ static NO_RULES: TableMapping = TableMapping {
     targets: Vec::new(),
     reverse_filter: String::new(),
     reverse_lookups: Vec::new(),
+    scope: None,
+    reverse_scope: None,
 };
 
 /// A source row that is looked up for each row of a table.
@@ -180,7 +197,8 @@ impl Mapping {
     pub fn is_identity(&self, spec: &MigrationTable, position: usize) -> bool {
         let rules = self.rules(position);
         let steps = [&spec.program, &spec.command, &rules.filter, &rules.map];
-        steps.iter().all(|step| step.is_empty()) && !spec.to.is_empty() && !self.consumes(&spec.to)
+        let is_copied = rules.scope.is_none() && !spec.to.is_empty() && !self.consumes(&spec.to);
+        is_copied && steps.iter().all(|step| step.is_empty())
     }
 
     /// Returns whether the migration runs a jq program, which requires the [`crate::TRANSFORM`] application.

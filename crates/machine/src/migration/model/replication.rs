@@ -11,7 +11,8 @@ use crate::{ChangeId, ClusterId, Index, MigrationTable, PlanMigration, Shape, Ta
 /// The options of a verified migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReplicationOptions {
-    /// Whether source rows may replace rows that this cluster wrote or changed.
+    /// Whether source rows may replace rows that this cluster wrote or changed, and may be sent to a command again in
+    /// another shape.
     pub overwrite: bool,
     /// Whether the operator has confirmed that a restored or recovered source replaces the source of earlier runs.
     pub accept_restored_source: bool,
@@ -24,6 +25,12 @@ pub struct ReplicationOptions {
     /// For a reverse migration, whether the preceding migration left no source rows behind. Every local row that the
     /// source lacks can then be deleted during a resynchronization.
     pub mirrors_source: bool,
+    /// The source's version for which the mapping was built, if it is known.
+    pub source_version: Option<Version>,
+    /// The shape of each table in `source_version`.
+    pub source_shapes: BTreeMap<String, Shape>,
+    /// This cluster's version for which the mapping was built. The default is the active version.
+    pub local_version: Option<Version>,
 }
 record!(ReplicationOptions {
     overwrite,
@@ -31,7 +38,10 @@ record!(ReplicationOptions {
     source_history,
     concurrency,
     page_size,
-    mirrors_source
+    mirrors_source,
+    source_version,
+    source_shapes,
+    local_version
 });
 
 /// The state that a verified migration has in addition to its [`crate::Migration`].
@@ -109,6 +119,10 @@ impl Replication {
     }
 }
 
+/// The source table of a command, followed by the table of each lookup. A table has no shape if the source has never had
+/// it.
+pub type SentShapes = Vec<(String, Option<Shape>)>;
+
 /// The state of one source table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SourceState {
@@ -122,6 +136,10 @@ pub struct SourceState {
     /// The number of changes for which a reverse migration could not find the local rows that corresponded to the
     /// previous source row. Such rows may remain with outdated contents.
     pub untraced: u64,
+    /// The number of current source rows whose outputs the reverse mapping does not lead back to the row.
+    pub irreversible: u64,
+    /// The key of the row that was last found to be irreversible. The row may have been fixed since.
+    pub irreversible_key: Bytes,
     /// The number of rows and changes that a program, a move or a shape conversion has transformed.
     pub transformed: u64,
     /// The number of times that a failed row has been retried.
@@ -134,8 +152,10 @@ pub struct SourceState {
     pub since: Option<Index>,
     /// The source's digest of the table in the last page.
     pub digest: Option<RowsDigest>,
-    /// The shape in which the source last sent the table.
+    /// The shape in which the source last sent the table or, before the first page, was expected to send it.
     pub shape: Option<Shape>,
+    /// The shapes in which the table's command has received documents. Empty if the table has no command.
+    pub sent_shapes: SentShapes,
     /// A hash of the programs that decide which rows are copied.
     pub selection: u64,
     /// Whether an earlier migration copied rows with another `selection`, and this one has not mapped them all yet.
@@ -146,6 +166,8 @@ record!(SourceState {
     filtered,
     skipped,
     untraced,
+    irreversible,
+    irreversible_key,
     transformed,
     retried,
     space,
@@ -153,6 +175,7 @@ record!(SourceState {
     since,
     digest,
     shape,
+    sent_shapes,
     selection,
     has_new_selection
 });
@@ -260,6 +283,10 @@ pub struct OriginSpace {
     pub filtered: u64,
     /// See [`SourceState::skipped`].
     pub skipped: u64,
+    /// See [`SourceState::irreversible`].
+    pub irreversible: u64,
+    /// See [`SourceState::sent_shapes`].
+    pub sent_shapes: SentShapes,
     /// The [`SourceState::selection`] of the last migration that mapped all rows.
     pub selection: u64,
     /// See [`TargetState::produced`].
@@ -273,6 +300,8 @@ record!(OriginSpace {
     consumed,
     filtered,
     skipped,
+    irreversible,
+    sent_shapes,
     selection,
     produced
 });

@@ -79,6 +79,8 @@ pub(super) enum Status {
         switch: Option<Index>,
         is_skipped: bool,
     },
+    /// The row is copied, but the reverse mapping does not lead back to it.
+    Irreversible,
 }
 variants!(Status {
     1 Pending {},
@@ -86,6 +88,7 @@ variants!(Status {
     3 Filtered {},
     4 Skipped { rules },
     5 LeftOut { switch, is_skipped },
+    6 Irreversible {},
 });
 
 /// A local row, or a part of one, that a source row maps to.

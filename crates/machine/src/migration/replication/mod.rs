@@ -7,6 +7,7 @@
 
 mod audit;
 mod batch;
+mod commands;
 mod ledger;
 mod page;
 mod pass;
@@ -14,6 +15,7 @@ mod plan;
 mod queue;
 mod request;
 mod reverse;
+mod round_trip;
 mod sources;
 mod targets;
 mod verdict;
@@ -39,7 +41,9 @@ impl Machine {
         let plan = &running.migration.plan;
         self.require_code_of(&plan.application, world)?;
         let transform = self.catalog.active_version(TRANSFORM);
-        let transform = transform.filter(|_| running.state.mapping.needs_transform(plan));
+        let mapping = &running.state.mapping;
+        // The round-trip check also runs the key programs of the opposite direction.
+        let transform = transform.filter(|_| mapping.needs_transform(plan) || mapping.key_moves().next().is_some());
         let ready = transform.map(|version| world.applications.ready(&version.manifest, &version.code));
         ready.transpose().map(drop).map_err(Stop::from)
     }
@@ -106,6 +110,18 @@ impl Machine {
         Ok(deleted)
     }
 
+    /// Deletes the staged chunks of the migrations that have ended during a source entry.
+    fn discard_abandoned_chunks(&mut self, txn: &mut dyn StateTxn) -> Result<(), StateError> {
+        let catalog = &self.catalog;
+        let staging = catalog.replications.iter().filter(|(_, state)| state.staged.is_some());
+        let ended = staging.filter(|(id, _)| catalog.running_replication(**id).is_none());
+        for (id, mut state) in ended.map(|(id, state)| (*id, state.clone())).collect::<Vec<_>>() {
+            self.discard_chunks(&mut state, txn)?;
+            self.catalog_mut().replications.insert(id, state);
+        }
+        Ok(())
+    }
+
     fn put_origin(&mut self, key: &[u8], value: Option<Bytes>, txn: &mut dyn StateTxn) -> Result<(), StateError> {
         replace_row(
             &mut self.position.digest,
@@ -140,8 +156,15 @@ impl Catalog {
         state.accepts_history |= accepts_history;
         self.store_replication(change, state);
         self.retry_stuck_rows(change, false);
+        let Some(migration) = self.migration_mut(change) else {
+            return Ok(());
+        };
+        // A confirmation may resolve the problem. Otherwise, the leader records it again.
+        if overwrite || accepts_history {
+            migration.source_error.clear();
+        }
         // A recovered source reuses log indexes.
-        if let Some(migration) = self.migration_mut(change).filter(|_| accepts_history) {
+        if accepts_history {
             migration.tables.iter_mut().for_each(|table| table.reached = None);
             migration.streams.iter_mut().for_each(|stream| stream.reached = None);
         }

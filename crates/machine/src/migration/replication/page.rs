@@ -8,12 +8,13 @@ use super::batch::{Fault, Update, UpdateCause};
 use super::ledger::{Kind, Ledger, Listed, Record};
 use super::pass::Pass;
 use super::request::Running;
+use super::round_trip::Inverse;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourceChange, SourcePage, SourceRow};
-use crate::migration::model::replication::has_passed;
+use crate::migration::model::replication::{Replication, has_passed};
 use crate::state::machine::{Machine, World};
 use crate::state::system::{ORIGIN_TABLE, decode};
-use crate::{ChangeId, Decision, Index, StateError, StateRead, Stop, limits, refused};
+use crate::{ChangeId, Decision, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
 
 impl Machine {
     /// Applies the source's response to `request`, up to the first row that needs an operator, or rejects the entry.
@@ -39,6 +40,7 @@ impl Machine {
             time: self.position.time,
             plan: &running.migration.plan,
             origin: running.origin,
+            inverse: Inverse::of(running),
             ledger: Ledger(running.state.origin),
             state: running.state.clone(),
             progress: running.migration.tables.clone(),
@@ -82,7 +84,7 @@ impl Machine {
         pass.state.accepts_history = false;
         pass.state.options.source_history = page.next.history;
         if page.status == PageStatus::Gap || request.from == JournalPosition::End {
-            self.discard_chunks(pass, world)?;
+            self.discard_chunks(&mut pass.state, world.txn)?;
             pass.state.applied = Index(0);
         }
         if page.status == PageStatus::Gap {
@@ -151,12 +153,12 @@ impl Machine {
             rest = &rest[count..];
         }
         if pass.state.staged.is_some_and(|(entry, _)| is_complete(entry)) {
-            self.discard_chunks(pass, world)?;
+            self.discard_chunks(&mut pass.state, world.txn)?;
         }
         if let Some(first) = partial.first() {
             let chunks = pass.state.staged.map_or(0, |(_, chunks)| chunks);
             self.put_origin(
-                &chunk_key(pass, chunks),
+                &chunk_key(&pass.state, chunks),
                 Some(partial.to_vec().to_bytes().into()),
                 world.txn,
             )?;
@@ -193,9 +195,9 @@ impl Machine {
         self.apply_each(pass, &commands, world)
     }
 
-    fn discard_chunks(&mut self, pass: &mut Pass<'_>, world: &mut World<'_>) -> Result<(), StateError> {
-        let chunks = pass.state.staged.take().map_or(0, |(_, chunks)| chunks);
-        (0..chunks).try_for_each(|chunk| self.put_origin(&chunk_key(pass, chunk), None, world.txn))
+    pub(super) fn discard_chunks(&mut self, state: &mut Replication, txn: &mut dyn StateTxn) -> Result<(), StateError> {
+        let chunks = state.staged.take().map_or(0, |(_, chunks)| chunks);
+        (0..chunks).try_for_each(|chunk| self.put_origin(&chunk_key(state, chunk), None, txn))
     }
 
     /// Applies scanned rows, and removes the rows in the same key range that the source no longer has.
@@ -309,15 +311,15 @@ fn known_rows(
 }
 
 /// Returns the key of a staged chunk. No other running migration has the space of the first table.
-fn chunk_key(pass: &Pass<'_>, chunk: u64) -> Vec<u8> {
-    let space = pass.state.sources.first().map_or(0, |source| source.space);
-    pass.ledger.key(Kind::Staged, space, &chunk.to_be_bytes())
+fn chunk_key(state: &Replication, chunk: u64) -> Vec<u8> {
+    let space = state.sources.first().map_or(0, |source| source.space);
+    Ledger(state.origin).key(Kind::Staged, space, &chunk.to_be_bytes())
 }
 
 fn load_chunks(pass: &Pass<'_>, state: &dyn StateRead) -> Result<Vec<SourceChange>, StateError> {
     let mut changes = Vec::new();
     for chunk in 0..pass.state.staged.map_or(0, |(_, chunks)| chunks) {
-        let key = chunk_key(pass, chunk);
+        let key = chunk_key(&pass.state, chunk);
         let stored = state.get(ORIGIN_TABLE, &key)?.map(|row| row.document);
         changes.extend(decode::<Vec<SourceChange>>(&key, &stored.unwrap_or_default())?);
     }

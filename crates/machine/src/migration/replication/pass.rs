@@ -4,6 +4,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ledger::{Ledger, RowId};
+use super::round_trip::Inverse;
 use crate::log::codec::Codec;
 use crate::migration::model::mapping::MappedTable;
 use crate::migration::model::replication::{Origin, Replication, TargetState};
@@ -15,6 +16,8 @@ pub(super) struct Pass<'p> {
     pub(super) time: TimeMs,
     pub(super) plan: &'p PlanMigration,
     pub(super) origin: &'p Origin,
+    /// The reverse mapping, if some rows must be checked against it.
+    pub(super) inverse: Option<Inverse>,
     pub(super) ledger: Ledger,
     pub(super) state: Replication,
     pub(super) progress: Vec<TableProgress>,
@@ -68,6 +71,11 @@ impl Pass<'_> {
 
     pub(super) fn target(&self, space: u64) -> Option<&TargetState> {
         self.state.targets.get(self.origin.table_of(space))
+    }
+
+    /// Returns whether a source row is in its table's scope.
+    pub(super) fn covers(&self, position: usize, key: &[u8]) -> bool {
+        self.state.mapping.rules(position).covers(key)
     }
 
     pub(super) fn is_skipped(&self, position: usize, key: &Bytes) -> bool {

@@ -11,7 +11,9 @@ use crate::migration::model::replication::{
     Origin, OriginSpace, Replication, ReplicationOptions, SourceState, TargetState,
 };
 use crate::migration::{begin, check};
-use crate::{Catalog, ChangeId, ClusterId, Decision, Index, MigrationTable, PlanMigration, TimeMs, limits, refused};
+use crate::{
+    Catalog, ChangeId, ClusterId, Decision, Index, Manifest, MigrationTable, PlanMigration, TimeMs, limits, refused,
+};
 
 impl Catalog {
     /// Returns the origin that a new migration from this source would continue: the one with the same cluster id, or
@@ -36,6 +38,8 @@ impl Catalog {
             for source in &state.sources {
                 let space = &mut origin.spaces[source.space as usize];
                 (space.consumed, space.filtered, space.skipped) = (source.consumed, source.filtered, source.skipped);
+                space.irreversible = source.irreversible;
+                space.sent_shapes.clone_from(&source.sent_shapes);
                 if !source.has_new_selection {
                     space.selection = source.selection;
                 }
@@ -76,6 +80,9 @@ pub(super) fn plan(
                 ..Replication::default()
             };
             add_tables(&plan, &mut origin, &mut state);
+            if let Some(active) = catalog.active_version(&plan.application) {
+                expect_layout(&plan, &active.manifest, &mut state);
+            }
             check_exclusive(catalog, &plan, &state).map(|()| (origin, state))
         });
     let (origin, state) = match prepared {
@@ -169,6 +176,8 @@ fn add_tables(plan: &PlanMigration, origin: &mut Origin, state: &mut Replication
             consumed: space.consumed,
             filtered: space.filtered,
             skipped: space.skipped,
+            irreversible: space.irreversible,
+            sent_shapes: space.sent_shapes.clone(),
             space: number as u64,
             scan: (!origin.is_reverse).then(Bytes::new),
             ..SourceState::default()
@@ -192,6 +201,16 @@ fn add_tables(plan: &PlanMigration, origin: &mut Origin, state: &mut Replication
         (name, target)
     };
     state.targets = targets.into_iter().map(target).collect::<BTreeMap<_, _>>();
+}
+
+/// Records the version and the shapes that the first page is checked against.
+fn expect_layout(plan: &PlanMigration, manifest: &Manifest, state: &mut Replication) {
+    state.options.local_version.get_or_insert(manifest.version);
+    for (position, (spec, source)) in plan.tables.iter().zip(&mut state.sources).enumerate() {
+        let shape_max = state.mapping.shape_max(manifest, spec, position);
+        let shape = state.options.source_shapes.get(&spec.from).copied();
+        source.shape = shape.map(|shape| shape.min(shape_max.unwrap_or(shape)));
+    }
 }
 
 fn space_for(origin: &mut Origin, table: &MigrationTable) -> usize {

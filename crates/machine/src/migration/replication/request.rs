@@ -177,17 +177,41 @@ impl Running<'_> {
         Some((page.version, active.manifest.version))
     }
 
-    /// Returns whether either cluster has activated other code since the last page. The version of the built-in
-    /// documents application also changes with its collections, which does not affect any rows.
-    fn has_new_version(self, page: &SourcePage) -> bool {
-        self.state.versions.is_some()
-            && self.state.versions != self.versions(page)
-            && !self.catalog.is_builtin_documents(&self.migration.plan.application)
+    /// Returns both versions at the last page or, before the first page, those for which the mapping was built.
+    fn previous_versions(self, page: &SourcePage) -> Option<(Version, Version)> {
+        let options = &self.state.options;
+        let planned = Some(options.source_version.unwrap_or(page.version)).zip(options.local_version);
+        self.state.versions.or(planned)
     }
 
-    /// Returns whether this cluster has run moves since the last page, in an upgrade or its revert.
+    /// Returns whether a new version can affect rows. The version of the built-in documents application also changes
+    /// with its collections, which does not.
+    fn has_upgrades(self) -> bool {
+        !self.catalog.is_builtin_documents(&self.migration.plan.application)
+    }
+
+    /// Returns whether either cluster has activated other code since the last page, or since the plan.
+    fn has_new_version(self, page: &SourcePage) -> bool {
+        self.previous_versions(page) != self.versions(page) && self.has_upgrades()
+    }
+
+    /// Returns whether an upgrade of a reverse migration's source has replaced or removed a table. A scan would then
+    /// read rows in a layout for which the mapping was not built.
+    fn has_source_moved(self, position: usize, page: &SourcePage) -> bool {
+        let (Some(switch), table) = (self.migration.plan.since, page.tables[position].as_ref()) else {
+            return false;
+        };
+        let is_discontinuous = self.is_discontinuous(position, table);
+        match self.state.versions {
+            Some(_) => is_discontinuous && self.has_new_version(page),
+            // The plan does not include the version that the source ran at the switch.
+            None => self.has_upgrades() && table.map_or(is_discontinuous, |table| table.since > switch),
+        }
+    }
+
+    /// Returns whether this cluster has run moves since the last page or the plan, in an upgrade or its revert.
     fn has_moved_rows(self, page: &SourcePage) -> bool {
-        let Some(((_, before), (_, now))) = self.state.versions.zip(self.versions(page)) else {
+        let Some(((_, before), (_, now))) = self.previous_versions(page).zip(self.versions(page)) else {
             return false;
         };
         let contract = self.catalog.contract(&self.migration.plan.application, before.max(now));
@@ -232,6 +256,7 @@ impl Running<'_> {
             }
             source.since = table.map(|table| table.since);
             source.shape = table.map(|table| table.shape).or(source.shape);
+            source.sent_shapes = self.sent_shapes(position, page);
             source.digest = table.map_or(Some(RowsDigest::default()), |table| table.digest);
         }
         if is_restarted {
@@ -281,12 +306,12 @@ impl Running<'_> {
 
     fn check_tables(self, page: &SourcePage) -> Result<(), String> {
         let plan = &self.migration.plan;
-        let (application, has_new_version) = (&plan.application, self.has_new_version(page));
+        let application = &plan.application;
         // The old cluster may not know the successor's version, so a reverse migration checks only its own side.
         let needs_other_moves = if self.origin.is_reverse {
             self.has_moved_rows(page)
         } else {
-            has_new_version && !self.state.mapping.fits(self.catalog, application, page.version)
+            self.has_new_version(page) && !self.state.mapping.fits(self.catalog, application, page.version)
         };
         if needs_other_moves {
             return Err(format!(
@@ -295,9 +320,9 @@ impl Running<'_> {
             ));
         }
         for (position, table) in page.tables.iter().enumerate() {
-            let has_moved = has_new_version && self.origin.is_reverse;
             let (spec, name) = (&plan.tables[position], &plan.tables[position].from);
-            if self.is_discontinuous(position, table.as_ref()) && (has_moved || !self.can_rescan(position)) {
+            let is_lost = self.is_discontinuous(position, table.as_ref()) && !self.can_rescan(position);
+            if is_lost || self.has_source_moved(position, page) {
                 return Err(format!("the source has replaced or removed table {name}: {NO_REVERT}"));
             }
             if let Some((before, table)) = self.state.sources[position].shape.zip(table.as_ref())
@@ -310,6 +335,7 @@ impl Running<'_> {
                     table.shape
                 ));
             }
+            self.check_sent_shapes(position, page)?;
         }
         Ok(())
     }

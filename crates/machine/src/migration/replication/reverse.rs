@@ -25,6 +25,7 @@ impl Batch<'_> {
         for Update { position, key, cause } in updates {
             let pass = self.pass;
             let changes_keys = pass.state.mapping.changes_keys(&pass.plan.tables[*position], *position);
+            let is_covered = pass.covers(*position, key);
             let hash = |row: &Option<SourceRow>| row.as_ref().map(|row| row.hash);
             let status = self.record(&pass.source_id(*position, key))?.source.take();
             let status = status.map(|source| source.status);
@@ -34,7 +35,7 @@ impl Batch<'_> {
                     let was_left_out = self.uncount(*position, status, before.is_some());
                     let old_outputs = match before {
                         _ if !changes_keys => self.possible_outputs(*position, key),
-                        Some(before) if !was_left_out => self.previous_outputs(*position, key, before)?,
+                        Some(before) if is_covered && !was_left_out => self.previous_outputs(*position, key, before)?,
                         Some(_) | None => Vec::new(),
                     };
                     (old_outputs, after.as_ref())
@@ -50,7 +51,7 @@ impl Batch<'_> {
             if self.take_skip(*position, key) {
                 self.leave_out(*position, key, true)?;
             } else if let Some(after) = after
-                && !self.map_row(*position, key, &after.image, &[], &mut claims)?
+                && !(is_covered && self.map_row(*position, key, &after.image, &[], &mut claims)?)
             {
                 self.leave_out(*position, key, false)?;
             }
@@ -122,8 +123,11 @@ impl Batch<'_> {
         Ok(claims.into_iter().map(|claim| claim.output).collect())
     }
 
-    /// Returns every output that a row can have in a table that does not change keys.
+    /// Returns every output that a row can have in a table that does not change keys. A row outside the scope has none.
     fn possible_outputs(&self, position: usize, key: &Bytes) -> Vec<Output> {
+        if !self.pass.covers(position, key) {
+            return Vec::new();
+        }
         let state = &self.pass.state;
         let parts = state.mapping.parts_of(&self.pass.plan.tables[position].to, key);
         let output = |(table, patch)| {

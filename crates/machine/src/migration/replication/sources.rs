@@ -151,6 +151,9 @@ impl Batch<'_> {
         let Some(mut source) = self.record(&id)?.source.clone() else {
             return Ok(());
         };
+        if !pass.covers(position, key) {
+            return self.leave_alone(position, &id, source);
+        }
         let first_claim = claims.len();
         let status = if self.take_skip(position, key) {
             self.set_lookups(&id, &mut source, Vec::new());
@@ -174,11 +177,18 @@ impl Batch<'_> {
             };
             // A table without a target is read only for lookups, so its rows are no loss.
             let is_filtered = !has_output && (pass.has_command(position) || !pass.plan.tables[position].to.is_empty());
-            if is_filtered { Status::Filtered } else { Status::Copied }
+            if is_filtered {
+                Status::Filtered
+            } else if self.leads_back(position, key, &claims[first_claim..])? {
+                Status::Copied
+            } else {
+                self.counters(position).0.irreversible_key = key.clone();
+                Status::Irreversible
+            }
         } else {
             return Ok(());
         };
-        self.counters(position).1.left_out += u64::from(status != Status::Copied);
+        self.counters(position).1.left_out += u64::from(!matches!(status, Status::Copied | Status::Irreversible));
         self.set_status(position, &mut source, status);
         let outputs = claims[first_claim..].iter().map(|claim| claim.output.clone()).collect();
         for old in std::mem::replace(&mut source.outputs, outputs) {
@@ -189,6 +199,21 @@ impl Batch<'_> {
             }
         }
         self.record(&id)?.source = Some(source);
+        Ok(())
+    }
+
+    /// Counts a row outside the scope as filtered. It retains the outputs that an earlier migration gave it.
+    fn leave_alone(&mut self, position: usize, id: &RowId, mut source: SourceRecord) -> Result<(), Fault> {
+        for output in &source.outputs {
+            let target = self.record(&output.row)?.target.as_ref();
+            if target.is_some_and(|target| target.owners.iter().any(|owner| owner.row == *id)) {
+                // This adds the row to the batch, which makes it target-only if this cluster has changed it.
+                self.was_stored(&output.row, position, &id.1)?;
+            }
+        }
+        self.counters(position).1.left_out += 1;
+        self.set_status(position, &mut source, Status::Filtered);
+        self.record(id)?.source = Some(source);
         Ok(())
     }
 
@@ -287,6 +312,7 @@ impl Batch<'_> {
             match status {
                 Status::Filtered => counters.filtered = counters.filtered.saturating_add_signed(step),
                 Status::Skipped { .. } => counters.skipped = counters.skipped.saturating_add_signed(step),
+                Status::Irreversible => counters.irreversible = counters.irreversible.saturating_add_signed(step),
                 Status::Pending | Status::Copied | Status::LeftOut { .. } => {}
             }
         }

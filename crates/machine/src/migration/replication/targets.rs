@@ -178,7 +178,7 @@ impl Batch<'_> {
         let rivals: Vec<Owner> = owners.extract_if(.., collides).collect();
         owners.push(owner);
         for Owner { row: rival, .. } in &rivals {
-            let Some(position) = pass.position_of(rival.0) else {
+            let Some(position) = pass.position_of(rival.0).filter(|at| pass.covers(*at, &rival.1)) else {
                 continue;
             };
             if !self.will_be_remapped(position, rival)? {

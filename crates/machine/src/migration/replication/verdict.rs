@@ -21,13 +21,14 @@ struct Comparison {
 }
 
 impl Machine {
-    /// Updates the running verified migrations after the entry at `index` has made `changes`.
+    /// Updates the verified migrations after the entry at `index` has made `changes`.
     pub(crate) fn observe_changes(
         &mut self,
         index: Index,
         changes: &[TrackedChange],
         txn: &mut dyn StateTxn,
     ) -> Result<(), Stop> {
+        self.discard_abandoned_chunks(txn)?;
         let is_running = |id: &ChangeId| self.catalog.changes.get(id).is_some_and(|it| !it.stage.is_final());
         let running: Vec<ChangeId> = self.catalog.replications.keys().copied().filter(is_running).collect();
         for change in running {

@@ -56,40 +56,38 @@ fn adapt_map(map: &str) -> String {
 }
 
 /// Returns the rules that apply each collection's filter, transform and new name to its earlier versions. `others`
-/// is the filter for the versions of collections that are not in `tables`, or `None` if they are not copied.
+/// is the filter for the versions of collections that are not in `tables`, or `None` if they are left alone.
 pub(super) fn history_rules(tables: &[Rules], others: Option<&str>) -> TableMapping {
-    let is_selection = others.is_none();
     let default = match others {
-        None => "false".to_owned(),
-        Some("") => "true".to_owned(),
+        None | Some("") => "true".to_owned(),
         Some(filter) => format!("{ID} | ({filter})"),
     };
     let collections = tables.iter().filter(|(table, _)| !is_internal_table(&table.from));
-    // A map may change ids, and an earlier version has no matching state of the rows that it would look up.
-    let has_history = |(table, rules): &&Rules| {
-        !table.to.is_empty() && table.command.is_empty() && rules.map.is_empty() && rules.lookups.is_empty()
-    };
+    let is_written = |(table, _): &&Rules| !table.to.is_empty() && table.command.is_empty();
+    // A map may derive the id from the document, which would file a version under another document. An earlier version
+    // has no matching state of the rows that it would look up.
+    let has_history = |one @ (_, rules): &&Rules| is_written(one) && rules.map.is_empty() && rules.lookups.is_empty();
     let copied: Vec<&Rules> = collections.clone().filter(has_history).collect();
     let mut filters = BTreeMap::<&str, Vec<&str>>::new();
-    for one @ (table, rules) in collections {
+    for one @ (table, rules) in collections.clone() {
         let filter = match rules.filter.as_str() {
             _ if !has_history(&one) => "false",
-            "" if is_selection => "true",
             "" => continue,
             filter => filter,
         };
         filters.entry(filter).or_default().push(&table.from);
     }
     let mut rules = TableMapping::default();
-    if others != Some("") || !filters.is_empty() {
+    if others.is_some_and(|filter| !filter.is_empty()) || !filters.is_empty() {
         let branches = filters
             .into_iter()
             .map(|(filter, names)| (names, format!("{ID} | ({filter})")));
         rules.filter = by_collection(branches.collect(), &default);
     }
-    if is_selection {
-        let names = copied.iter().map(|(table, _)| table.to.as_str()).collect();
-        rules.reverse_filter = by_collection(vec![(names, "true".to_owned())], "false");
+    if others.is_none() {
+        let selected = collections.filter(is_written);
+        rules.scope = Some(selected.map(|(table, _)| format!("{}/", table.from)).collect());
+        rules.reverse_scope = Some(copied.iter().map(|(table, _)| format!("{}/", table.to)).collect());
     }
     let changed = copied.iter().map(|(table, _)| table);
     let changed: Vec<&MigrationTable> = changed

@@ -1,7 +1,6 @@
 //! Tests of the provenance of rows that are filtered, transformed, given other keys or joined.
 
 use super::*;
-use crate::migration::model::mapping::{Lookup, TableMapping};
 
 fn with_map(pair: &mut Pair, map: &str, lookup_table: Option<&str>) {
     let lookup = lookup_table.map(|table| Lookup {
@@ -11,13 +10,6 @@ fn with_map(pair: &mut Pair, map: &str, lookup_table: Option<&str>) {
     });
     pair.mapping.tables = vec![TableMapping::default(); pair.tables.len()];
     (pair.mapping.tables[0].map, pair.mapping.tables[0].lookups) = (map.into(), lookup.into_iter().collect());
-}
-
-fn with_filter(pair: &mut Pair) {
-    pair.mapping.tables = vec![TableMapping {
-        filter: "odd".into(),
-        ..TableMapping::default()
-    }];
 }
 
 #[test]
@@ -78,7 +70,7 @@ fn new_shape_blocks_a_transform() {
     pair.tables[0].program = "strict".into();
     pair.migrate(true);
     install_notes(&mut pair.source, Run::manifest(2, 2, &[1]), Vec::new());
-    assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+    pair.assert_blocked();
 }
 
 #[test]

@@ -1,21 +1,26 @@
 //! Tests of verified migrations, in which one machine applies the pages of another.
 
+mod commands;
 mod mapped;
 mod pair;
 mod reverse;
+mod round_trip;
+mod scope;
+mod versions;
 
 use proptest::prelude::*;
 
+use super::migration_fixtures::{MockJq, from_version, install_notes, plan, planned, split, table, with_rules};
 use super::*;
 use crate::limits::{
     DOCUMENT_BYTES_MAX, EFFECTS_BYTES_MAX, ENTRY_BYTES_MAX, MIGRATION_PAGE_ROWS_MAX, MIGRATION_WORK_ROWS_MAX,
     SOURCE_PAGE_BYTES,
 };
 use crate::migration::model::journal::PageStatus;
-use crate::migration::model::mapping::Mapping;
+use crate::migration::model::mapping::{Lookup, Mapping, TableMapping};
 use crate::migration::model::replication::{Replicate, Replication, ReplicationOptions, ReplicationVerdict};
 use crate::state::system::ORIGIN_TABLE;
-use pair::{EXPIRES, Pair, act, cluster, install_notes, rows, table, write};
+use pair::{EXPIRES, Pair, act, cluster, rows, write};
 
 fn origin_rows(run: &Run) -> Vec<usize> {
     let rows = run.rows.rows.iter().filter(|((table, _), _)| *table == ORIGIN_TABLE);
@@ -34,6 +39,13 @@ fn with_rows(rows: &[&str]) -> Pair {
     let mut pair = Pair::new();
     assert!(write(&mut pair.source, rows));
     pair
+}
+
+fn with_filter(pair: &mut Pair) {
+    pair.mapping = with_rules(TableMapping {
+        filter: "odd".into(),
+        ..TableMapping::default()
+    });
 }
 
 #[test]
@@ -147,8 +159,8 @@ fn real_duplicate_blocks_until_resolved() {
     assert_eq!((source.skipped, source.retried), (0, 1));
 }
 
-#[test]
-fn large_source_entry_is_atomic() {
+/// Returns a pair whose source has written an entry that spans several pages.
+fn with_large_entry() -> Pair {
     let mut pair = Pair::new();
     pair.migrate(true);
     // Each of the two commands is within the size limit, but together they exceed it.
@@ -157,6 +169,22 @@ fn large_source_entry_is_atomic() {
         (0..9).try_for_each(|last| context.put("notes", &[first, last], &vec![b'x'; EFFECTS_BYTES_MAX / 16]))
     });
     assert!(write(&mut pair.source, &["", ""]));
+    pair
+}
+
+#[test]
+fn stopping_discards_staged_chunks() {
+    let mut pair = with_large_entry();
+    pair.step();
+    pair.step();
+    assert_eq!(origin_rows(&pair.target).len(), 2);
+    pair.target.step(pair.change, Step::Abort);
+    assert_eq!((origin_rows(&pair.target).len(), pair.state().staged), (0, None));
+}
+
+#[test]
+fn large_source_entry_is_atomic() {
+    let mut pair = with_large_entry();
     while pair.step().is_some() && pair.state().staged.is_some() {
         assert!(rows(&pair.target, "notes").is_empty());
     }
@@ -290,38 +318,6 @@ fn upgrade_of_the_target_maps_rows_again() {
     pair.catch_up();
     assert_eq!(pair.verified(), ["a 2/3", "b 2/2"]);
     assert_eq!(pair.state().resynchronizations, 1);
-}
-
-#[test]
-fn commands_are_sent_once() {
-    let mut pair = with_rows(&["a 1", "b 2"]);
-    pair.tables[0].command = "put".into();
-    let sent = |pair: &Pair| pair.target.machine.streams()["notes.log"].0;
-    pair.migrate(false);
-    act(&mut pair.source, |it| it.put(EXPIRES, b"a", b"900000"));
-    pair.migrate(false);
-    assert_eq!(sent(&pair), 2);
-    write(&mut pair.source, &["a gone", "b 3"]);
-    for _ in 0..2 {
-        pair.migrate(false);
-        pair.verified();
-        assert_eq!(sent(&pair), 4);
-    }
-    pair.target.remove("notes", "");
-    pair.target.purge();
-    assert!(origin_rows(&pair.target).is_empty() && pair.target.machine.catalog().origins.is_empty());
-}
-
-#[test]
-fn rows_of_commands_are_target_only() {
-    let mut pair = with_rows(&["a 1"]);
-    pair.tables.push(table("colors", "colors"));
-    pair.tables[1].command = "put".into();
-    pair.migrate(true);
-    act(&mut pair.source, |it| it.put("colors", b"red", b"1"));
-    pair.catch_up();
-    assert_eq!((pair.verified().len(), pair.state().resynchronizations), (2, 0));
-    assert_eq!(pair.state().targets["notes"].target_only.rows, 1);
 }
 
 #[test]

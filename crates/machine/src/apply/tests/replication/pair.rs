@@ -7,124 +7,45 @@ use crate::tables::model::json;
 
 pub(super) const EXPIRES: &str = "/until/notes";
 
-/// The mock application, with jq programs that are identified by name.
+/// Runs a jq program that is identified by its name.
 ///
-/// `ref` outputs the document's field of that name. `rekey` moves a row to the key in its field `to`. `join` outputs
-/// the document that the row has looked up. `strict` fails on a document that contains `bad`. `odd` selects the
-/// documents that contain `odd`.
-struct Programs(Notes);
-
-impl Applications for Programs {
-    fn call(
-        &mut self,
-        manifest: &Manifest,
-        code: &Code,
-        call: Call<'_>,
-        context: &mut dyn Context,
-    ) -> Result<CallOutcome, CallError> {
-        let (TRANSFORM, Call::Query { payload, .. }) = (manifest.application.as_str(), &call) else {
-            return self.0.call(manifest, code, call, context);
-        };
-        let length = u32::from_le_bytes(payload[..4].try_into().unwrap()) as usize;
-        let (program, input) = std::str::from_utf8(&payload[4..]).unwrap().split_at(length);
-        let field = |pointer| {
-            let found = json::find(input.as_bytes(), pointer).map_or(&b"null"[..], json::value);
-            String::from_utf8_lossy(found).into_owned()
-        };
-        let document = field("/document");
-        let output = match program {
-            "[ref\n]" => field("/document/ref"),
-            "[rekey\n]" => format!(r#"{{"key":{},"document":{document}}}"#, field("/document/to")),
-            "[join\n]" => format!(r#"{{"document":{{"parent":{}}}}}"#, field("/lookup/parent")),
-            "[strict\n]" if document.contains("bad") => return Ok(CallOutcome::Refused("bad".into())),
-            "[strict\n]" => document,
-            "[(odd\n) | not\n]" => (!document.contains("odd")).to_string(),
-            other => panic!("unknown program {other:?}"),
-        };
-        Ok(CallOutcome::Done(format!("[{output}]").into()))
-    }
-
-    fn ready(&mut self, _: &Manifest, _: &Code) -> Result<(), CallError> {
-        Ok(())
-    }
-
-    fn end_entry(&mut self) {}
+/// `ref` outputs the document's field of that name. `rekey` moves a row to the key in its field `to`, and `unkey` to the
+/// key in its field `from`, if there is one. `part` writes the field that is named after the row's key to the row `all`.
+/// `join` outputs the document that the row has looked up. `strict` fails on a document that contains `bad`. `odd`
+/// selects the documents that contain `odd`. `.to` and `.from` are the key programs of a move.
+fn programs(program: &str, input: &str) -> CallOutcome {
+    let field = |pointer| {
+        let found = json::find(input.as_bytes(), pointer).map_or(&b"null"[..], json::value);
+        String::from_utf8_lossy(found).into_owned()
+    };
+    let document = field("/document");
+    let with_key = |pointer| format!(r#"{{"key":{},"document":{document}}}"#, field(pointer));
+    let output = match program {
+        ".to" => return CallOutcome::Done(field("/document/to").into()),
+        ".from" => return CallOutcome::Done(field("/document/from").into()),
+        "[ref\n]" => field("/document/ref"),
+        "[rekey\n]" => with_key("/document/to"),
+        "[unkey\n]" if field("/document/from") == "null" => String::new(),
+        "[unkey\n]" => with_key("/document/from"),
+        "[part\n]" => format!(r#"{{"key":"all","document":{document},"fields":[{}]}}"#, field("/key")),
+        // These reverse `part` for the rows `a` and `b`, and only for `a`.
+        "[both\n]" => r#"{"key":"a","document":{}},{"key":"b","document":{}}"#.to_owned(),
+        "[first\n]" => r#"{"key":"a","document":{}}"#.to_owned(),
+        "[join\n]" => format!(r#"{{"document":{{"parent":{}}}}}"#, field("/lookup/parent")),
+        "[strict\n]" if document.contains("bad") => return CallOutcome::Refused("bad".into()),
+        "[strict\n]" => document,
+        "[(odd\n) | not\n]" => (!document.contains("odd")).to_string(),
+        other => panic!("unknown program {other:?}"),
+    };
+    CallOutcome::Done(format!("[{output}]").into())
 }
 
-/// Creates a cluster whose application has the tables `notes` and `colors`, and a unique index on `n` in `notes`.
+/// Creates a cluster with the applications `transform` and `notes`.
 pub(super) fn cluster(id: u64, version: u32, moves: Vec<TableMove>) -> Run {
     let mut run = Run::of(ClusterId(id), Level(3));
-    let transform = Manifest {
-        application: TRANSFORM.into(),
-        commands: vec![],
-        queries: vec![TRANSFORM.into()],
-        tables: vec![],
-        streams: vec![],
-        ..Run::manifest(1, 1, &[])
-    };
-    install(&mut run, transform, Contract::default());
+    run.install_transform();
     install_notes(&mut run, Run::manifest(version, 1, &[]), moves);
     run
-}
-
-pub(super) fn install_notes(run: &mut Run, mut manifest: Manifest, moves: Vec<TableMove>) -> ChangeId {
-    manifest.tables.push(TableSpec {
-        name: "colors".into(),
-        ..manifest.tables[0].clone()
-    });
-    let index = TableIndex {
-        name: "n".into(),
-        table: "notes".into(),
-        fields: vec!["/n".into()],
-        unique: true,
-    };
-    let contract = Contract {
-        indexes: vec![index],
-        moves,
-        ..Contract::default()
-    };
-    install(run, manifest, contract)
-}
-
-fn install(run: &mut Run, manifest: Manifest, contract: Contract) -> ChangeId {
-    let plan = PlanApplication {
-        manifest,
-        code: Code::Native,
-        finalize: true,
-    };
-    let safeguards = Safeguards {
-        contract: Some(Box::new(contract)).filter(|contract| **contract != Contract::default()),
-        ..Safeguards::default()
-    };
-    let change = planned(run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards })));
-    run.ready(1, change);
-    run.ready(2, change);
-    while let Some(fill) = next_fill(run.machine.catalog(), "notes", 100) {
-        run.control(Body::FillIndex(fill));
-    }
-    while let Some(fill) = next_move(run.machine.catalog(), "notes", 100) {
-        run.control(Body::FillTable(fill));
-    }
-    assert_eq!(run.step(change, Step::Switch), "done");
-    change
-}
-
-#[track_caller]
-pub(super) fn planned(decision: Decision) -> ChangeId {
-    match decision {
-        Decision::Planned(change) => change,
-        other => panic!("the plan was rejected: {other:?}"),
-    }
-}
-
-pub(super) fn table(from: &str, to: &str) -> MigrationTable {
-    MigrationTable {
-        from: from.into(),
-        to: to.into(),
-        program: String::new(),
-        undo: String::new(),
-        command: String::new(),
-    }
 }
 
 /// Runs one `put` command for each `KEY VALUE`, all in one entry. Returns whether all were applied.
@@ -213,19 +134,18 @@ impl Pair {
     pub(super) fn plan(&mut self, follow: bool) -> Decision {
         let source = self.source.machine.catalog();
         let plan = PlanMigration {
-            application: "notes".into(),
-            from: vec!["source:1".into()],
             cluster: source.cluster.id,
-            tables: self.tables.clone(),
-            streams: vec![],
             since: self.since,
             follow,
-            whole: false,
-            rate: 100,
-            deadline: None,
+            ..plan(self.tables.clone())
         };
+        // As in a real cluster, only the plan of a forward migration describes the source.
+        let active = source.active_version("notes").filter(|_| self.since.is_none());
+        let tables = active.iter().flat_map(|active| &active.manifest.tables);
         let options = ReplicationOptions {
             source_history: source.history().unwrap().0,
+            source_version: active.map(|active| active.manifest.version),
+            source_shapes: tables.map(|table| (table.name.clone(), table.shape)).collect(),
             ..self.options.clone()
         };
         let mapping = self.mapping.clone();
@@ -255,7 +175,7 @@ impl Pair {
         let mut world = World {
             txn: &mut run.rows,
             applications: &mut run.notes,
-            converter: &mut Programs(Notes::default()),
+            converter: &mut MockJq(programs),
             rehearser: None,
             level_max: LEVEL_MAX,
         };
@@ -411,6 +331,23 @@ impl Pair {
         }
         self.since = Some(self.target.machine.applied());
         std::mem::swap(&mut self.source, &mut self.target);
+    }
+
+    /// Switches, and follows the successor with the reverse mapping.
+    pub(super) fn switch_and_reverse(&mut self) {
+        self.switch();
+        self.reverse_mapping();
+        self.migrate(true);
+    }
+
+    pub(super) fn reverse_mapping(&mut self) {
+        (self.tables, self.mapping) = self.mapping.reverse(&self.tables).unwrap();
+    }
+
+    /// Asserts that the next page is refused.
+    #[track_caller]
+    pub(super) fn assert_blocked(&mut self) {
+        assert_eq!(refusal(self.step().unwrap()), "migration_invalid");
     }
 
     fn hand_over(&mut self, change: ChangeId, step: HandoverStep) {

@@ -1,7 +1,6 @@
 //! Tests of the migrations that follow a successor, so that a takeover can be reverted.
 
 use super::*;
-use crate::migration::model::mapping::TableMapping;
 
 /// Returns a pair whose target has handed over to its source, and follows it.
 fn switched(mirrors_source: bool) -> Pair {
@@ -38,7 +37,7 @@ fn gap_is_repaired_only_for_a_mirror() {
             pair.catch_up();
             pair.assert_mirrored(1);
         } else {
-            assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+            pair.assert_blocked();
             assert_eq!(refusal(pair.resynchronize(true, false)), "step_refused");
         }
     }
@@ -56,38 +55,22 @@ fn old_provenance_deletes_no_newer_rows() {
     assert_eq!(pair.verified(), ["b newer", r#"z {"n":3}"#]);
 }
 
-/// Returns moves that split the field `color` off into the table `colors`.
-fn split() -> Vec<TableMove> {
-    let fields = vec!["/color".to_owned()];
-    let one = |to: &str, program| {
-        let direction = Direction {
-            key: None,
-            document: Some(program),
-        };
-        TableMove {
-            from: "notes".into(),
-            to: to.into(),
-            since: Version(2),
-            forward: direction.clone(),
-            back: direction,
-        }
-    };
-    let rest = MoveProgram::Keep { fields: fields.clone() };
-    vec![one("notes", rest), one("colors", MoveProgram::Pick { fields })]
-}
-
-fn reverse_mapping(pair: &mut Pair) {
-    (pair.tables, pair.mapping) = pair.mapping.reverse(&pair.tables).unwrap();
-}
-
 fn with_split() -> Pair {
     let mut pair = Pair::of(cluster(7, 1, Vec::new()), cluster(8, 2, split()));
     write(
         &mut pair.source,
         &[r#"a {"n":1,"color":"red"}"#, r#"b {"n":2,"color":"blue"}"#],
     );
-    let tables = [("notes".to_owned(), Shape(1))].into();
-    pair.mapping = Mapping::between(pair.target.machine.catalog(), "notes", Version(1), &tables).unwrap();
+    pair.mapping = from_version(&pair.target, 1).unwrap();
+    pair
+}
+
+/// Returns a pair whose source has split rows, and whose target runs the earlier version.
+fn with_merge() -> Pair {
+    let mut pair = with_split();
+    pair.migrate(false);
+    pair.reverse_mapping();
+    pair.source = std::mem::replace(&mut pair.target, cluster(9, 1, Vec::new()));
     pair
 }
 
@@ -102,15 +85,11 @@ fn moves_run_in_both_directions() {
     let mut pair = with_split();
     pair.migrate(true);
     assert_eq!(pair.verified(), [r#"a {"n":1}"#, r#"b {"n":2}"#]);
-    pair.switch();
-    reverse_mapping(&mut pair);
-    pair.migrate(true);
+    pair.switch_and_reverse();
     act(&mut pair.source, change_parts);
     pair.catch_up();
     assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
-    pair.switch();
-    reverse_mapping(&mut pair);
-    pair.migrate(true);
+    pair.switch_and_reverse();
     write(&mut pair.source, &[r#"a {"n":5}"#]);
     pair.catch_up();
     assert_eq!(pair.verified(), [r#"a {"n":5}"#]);
@@ -122,16 +101,12 @@ fn gap_is_repaired_through_moves() {
     let mut pair = with_split();
     pair.options.mirrors_source = true;
     pair.migrate(true);
-    pair.switch();
-    reverse_mapping(&mut pair);
-    pair.migrate(true);
+    pair.switch_and_reverse();
     act(&mut pair.source, change_parts);
     pair.trim_journal();
     pair.catch_up();
     assert_eq!(pair.verified(), [r#"a {"n":1,"color":"green"}"#]);
-    pair.switch();
-    reverse_mapping(&mut pair);
-    pair.migrate(true);
+    pair.switch_and_reverse();
     write(&mut pair.source, &["a gone", r#"c {"n":3}"#]);
     pair.trim_journal();
     pair.catch_up();
@@ -141,10 +116,7 @@ fn gap_is_repaired_through_moves() {
 
 #[test]
 fn parts_are_merged_in_a_forward_migration() {
-    let mut pair = with_split();
-    pair.migrate(false);
-    reverse_mapping(&mut pair);
-    pair.source = std::mem::replace(&mut pair.target, cluster(9, 1, Vec::new()));
+    let mut pair = with_merge();
     pair.migrate(false);
     assert_eq!(pair.verified().len(), 2);
     act(&mut pair.source, change_parts);
@@ -170,15 +142,12 @@ fn moves_in_the_old_cluster_block_the_migration() {
         ..manifest.tables[0].clone()
     });
     install_notes(&mut pair.target, manifest, moves);
-    assert_eq!(refusal(pair.step().unwrap()), "migration_invalid");
+    pair.assert_blocked();
 }
 
 #[test]
 fn extended_row_regains_its_parts() {
-    let mut pair = with_split();
-    pair.migrate(false);
-    reverse_mapping(&mut pair);
-    pair.source = std::mem::replace(&mut pair.target, cluster(9, 1, Vec::new()));
+    let mut pair = with_merge();
     act(&mut pair.source, |it| it.put(EXPIRES, b"a", b"5000"));
     pair.migrate(true);
     pair.target.time = 6000;
@@ -207,15 +176,10 @@ fn switched_with(rows: &[&str], program: &str, filter: &str, map: &str) -> Pair 
 #[test]
 fn second_switch_restores_no_filtered_rows() {
     let mut pair = with_rows(&[r#"a "odd""#]);
-    pair.mapping.tables = vec![TableMapping {
-        filter: "odd".into(),
-        ..TableMapping::default()
-    }];
+    with_filter(&mut pair);
     pair.migrate(true);
     for rows in [&["b 2", "c 4", "d 6"][..], &["a 0", "b gone", "c 8"]] {
-        pair.switch();
-        reverse_mapping(&mut pair);
-        pair.migrate(true);
+        pair.switch_and_reverse();
         write(&mut pair.source, rows);
         pair.catch_up();
     }

@@ -52,6 +52,28 @@ impl CommandContext<'_> {
         Ok(rows)
     }
 
+    /// Returns the table and key of each target row of a source row. Unlike [`CommandContext::map_row`], it converts no
+    /// documents, so the target tables need not exist in this cluster.
+    pub(crate) fn map_keys<'m>(
+        &mut self,
+        table: MappedTable<'m>,
+        key: &[u8],
+        row: &RowImage,
+    ) -> Result<Vec<(&'m str, Bytes)>, Misuse> {
+        let mut keys = Vec::new();
+        for output in self.run_programs(table, key, row, &[])? {
+            if !table.mapping.consumes(output.table) {
+                keys.push((output.table, output.key));
+                continue;
+            }
+            for one in table.mapping.moves_from(output.table) {
+                let key = self.moved_key(one, &output.key, &output.document)?;
+                keys.extend(key.map(|key| (one.target, key)));
+            }
+        }
+        Ok(keys)
+    }
+
     fn in_target_shape(&mut self, output: Output<'_>) -> Result<MappedRow, Misuse> {
         let (_, shape) = self.tables.find(output.table)?;
         let document = match output.shape.filter(|from| *from != shape) {
@@ -85,11 +107,7 @@ impl CommandContext<'_> {
         one: MappedMove<'_>,
         row: &Output<'_>,
     ) -> Result<Option<MappedRow>, Misuse> {
-        let name = RowName {
-            from: one.source,
-            to: one.target,
-            key: &row.key,
-        };
+        let name = RowName::of_move(one, &row.key);
         let (_, shape) = self.tables.find(one.target)?;
         let program = one.direction.document.as_ref();
         let is_created = matches!(program, Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }));
@@ -102,12 +120,8 @@ impl CommandContext<'_> {
             Some(from) => self.convert(self.tables.version, one.target, &row.key, &row.document, from, shape)?,
             None => row.document.clone(),
         };
-        let key = match &one.direction.key {
-            None => row.key.clone(),
-            Some(program) => match self.run_move_program(name, program, Some(&document), None)? {
-                Some(key) => key_of(&key).map_err(|reason| name.invalid(reason))?,
-                None => return Ok(None),
-            },
+        let Some(key) = self.moved_key(one, &row.key, &document)? else {
+            return Ok(None);
         };
         let siblings = mapping.moves_from(one.source).map(|other| other.direction);
         if let Some(field) = dropped_field(siblings, &document).map_err(|_| name.not_an_object())? {
@@ -129,6 +143,17 @@ impl CommandContext<'_> {
             patch,
             is_transformed: true,
         }))
+    }
+
+    /// Returns a row's key in a move's target table, or `None` if the move does not apply to the row.
+    fn moved_key(&mut self, one: MappedMove<'_>, key: &Bytes, document: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        let Some(program) = &one.direction.key else {
+            return Ok(Some(key.clone()));
+        };
+        let name = RowName::of_move(one, key);
+        let output = self.run_move_program(name, program, Some(document), None)?;
+        let moved = output.map(|output| key_of(&output)).transpose();
+        moved.map_err(|reason| name.invalid(reason))
     }
 
     /// Combines a part, which is `None` if it was deleted, with the `existing` target document. Returns `None` if the
@@ -172,6 +197,16 @@ impl CommandContext<'_> {
             return Err(name.invalid("the move's program returns its whole input; the row is `.document` of that"));
         }
         Ok((output.trim_ascii() != b"null").then_some(output))
+    }
+}
+
+impl<'r> RowName<'r> {
+    fn of_move(one: MappedMove<'r>, key: &'r [u8]) -> RowName<'r> {
+        RowName {
+            from: one.source,
+            to: one.target,
+            key,
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Finds the rows of migrated tables that stay behind, differ, or exist only in this cluster.
+//! Finds the rows of migrated tables that stay behind, differ, cannot be reverted, or exist only in this cluster.
 
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::migration::model::replication::{Replication, ReplicationVerdict};
-use machine::{ChangeId, Migration};
+use machine::migration::model::replication::{Replication, ReplicationVerdict, SourceState};
+use machine::{ChangeId, Migration, MigrationTable};
 
 use super::{Assessment, Inventory};
 
@@ -21,6 +21,7 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
             findings.extend(verdict(id, &migration.plan.application, &replication.verdict));
             findings.extend(target_only(&migration.plan.application, replication));
             findings.extend(untraced(migration, replication));
+            findings.extend(irreversible(migration, replication));
         }
     }
     findings
@@ -108,6 +109,28 @@ fn untraced(migration: &Migration, replication: &Replication) -> Vec<Finding> {
         Finding::new("untraced_rows", FindingStatus::Loss, name, message).with_count(count)
     };
     tables.filter(|(_, count)| *count > 0).map(finding).collect()
+}
+
+/// Reports the rows that a reverse migration would fail to update, or would confuse with other rows.
+fn irreversible(migration: &Migration, replication: &Replication) -> Vec<Finding> {
+    let finding = |(spec, source): (&MigrationTable, &SourceState)| {
+        let (table, count) = (
+            format!("{}.{}", migration.plan.application, spec.from),
+            source.irreversible,
+        );
+        let message = format!(
+            "rows of table {table} that the reverse map or `back_key` does not map back to their own key, so that a \
+             revert may restore outdated rows: {count} (last found: {:?})",
+            String::from_utf8_lossy(&source.irreversible_key)
+        );
+        let name = format!("{table}:irreversible");
+        Finding::new("irreversible_rows", FindingStatus::Loss, name, message).with_count(count)
+    };
+    let tables = migration.plan.tables.iter().zip(&replication.sources);
+    tables
+        .filter(|(_, source)| source.irreversible > 0)
+        .map(finding)
+        .collect()
 }
 
 fn target_only(application: &str, replication: &Replication) -> Vec<Finding> {

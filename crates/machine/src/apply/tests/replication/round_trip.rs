@@ -1,0 +1,78 @@
+//! Tests of the check that the reverse mapping leads back to each source row.
+
+use super::*;
+
+fn with_maps(map: &str, reverse_map: &str) -> Mapping {
+    with_rules(TableMapping {
+        map: map.into(),
+        reverse_map: reverse_map.into(),
+        ..TableMapping::default()
+    })
+}
+
+/// Returns the number of irreversible rows of a verified migration.
+#[track_caller]
+fn irreversible(pair: &Pair) -> u64 {
+    pair.verified();
+    assert_eq!(pair.migration().tables[0].left_out, 0);
+    pair.state().sources[0].irreversible
+}
+
+/// Returns a pair in which only `a` leads back. `b` leads to another row, `c` to none, and `d` to an invalid key.
+fn with_wrong_keys() -> Pair {
+    with_rows(&[
+        r#"a {"to":"w","from":"a"}"#,
+        r#"b {"to":"x","from":"a"}"#,
+        r#"c {"to":"y"}"#,
+        r#"d {"to":"z","from":4}"#,
+    ])
+}
+
+#[test]
+fn count_follows_changes_and_reruns() {
+    let mut pair = with_wrong_keys();
+    pair.mapping = with_maps("rekey", "unkey");
+    pair.migrate(false);
+    pair.migrate(true);
+    assert_eq!((irreversible(&pair), pair.verified().len()), (3, 4));
+    for (row, count) in [(r#"b {"to":"x","from":"b"}"#, 2), ("c gone", 1), (r#"a {"to":"w"}"#, 2)] {
+        write(&mut pair.source, &[row]);
+        pair.catch_up();
+        assert_eq!(irreversible(&pair), count, "{row}");
+    }
+    assert_eq!(pair.state().sources[0].irreversible_key, "a");
+    pair.target.step(pair.change, Step::Abort);
+    pair.mapping = with_maps("rekey", "");
+    pair.migrate(false);
+    assert_eq!(irreversible(&pair), 0, "the whole table has no inverse");
+}
+
+#[test]
+fn only_parts_may_lead_to_other_rows() {
+    let mut pair = with_rows(&[r#"a {"a":1,"to":"x"}"#, r#"b {"b":2,"to":"y"}"#]);
+    for (map, reverse_map, count) in [("part", "both", 0), ("part", "first", 1), ("rekey", "both", 2)] {
+        pair.mapping = with_maps(map, reverse_map);
+        pair.migrate(false);
+        assert_eq!(irreversible(&pair), count, "{map} {reverse_map}");
+    }
+}
+
+#[test]
+fn back_key_of_a_move_is_checked() {
+    let direction = |key: &str| Direction {
+        key: Some(MoveProgram::Jq { text: key.into() }),
+        document: None,
+    };
+    let rekey = TableMove {
+        from: "notes".into(),
+        to: "notes".into(),
+        since: Version(2),
+        forward: direction(".to"),
+        back: direction(".from"),
+    };
+    let mut pair = with_wrong_keys();
+    pair.target = cluster(8, 2, vec![rekey]);
+    pair.mapping = from_version(&pair.target, 1).unwrap();
+    pair.migrate(true);
+    assert_eq!(irreversible(&pair), 3);
+}
