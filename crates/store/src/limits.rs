@@ -31,6 +31,9 @@ pub const SLOW_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub const STATE_CACHE_BYTES: usize = 256 << 20;
 /// The size above which a checkpoint's memory is freed instead of being reused for a later checkpoint.
 pub const STATE_SPARE_BYTES_MAX: usize = 64 << 20;
+/// The ratio of a layer's sorted rows to its new rows, below which the new rows are merged into the sorted array instead
+/// of being inserted into a tree. Copying this many positions costs about as much as one insertion.
+pub const STATE_MERGE_RATIO: usize = 128;
 /// The minimum length of a run of deleted rows that is cached as a gap, which later scans seek past. A seek costs about
 /// as much as stepping over this many rows.
 pub const STATE_GAP_ROWS_MIN: u64 = 16;
@@ -84,6 +87,8 @@ pub const FJALL_BLOB_STALE_RATIO: f32 = 0.5;
 /// The size of fjall's memtable. It is smaller than a checkpoint, so that between checkpoints, lookups of missing keys
 /// are answered by the files' filters instead of by searching a large memtable.
 pub const FJALL_MEMTABLE_BYTES: u64 = 8 << 20;
+/// The size that fjall's memtable counts for a row, in addition to its key and value.
+pub const FJALL_ROW_OVERHEAD_BYTES: usize = 64;
 /// The number of uncompacted level-0 files at which checkpoints are no longer written directly as new files. Every read
 /// must check each of these files.
 pub const FJALL_FILES_MAX: usize = 12;

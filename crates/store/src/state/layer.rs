@@ -8,7 +8,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::arena::Arena;
 use super::backend::Write;
 use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
-use crate::limits::STATE_ROW_OVERHEAD_BYTES;
+use crate::limits::{STATE_MERGE_RATIO, STATE_ROW_OVERHEAD_BYTES};
 
 /// A row with its hash, which is needed when the row is replaced.
 pub(super) type Hashed = (Row, RowHash);
@@ -32,7 +32,7 @@ pub(super) struct Layer {
 /// The positions of a layer's rows, sorted by key.
 #[derive(Default)]
 struct Order {
-    /// The sorted positions of the rows that existed at the last full sort.
+    /// The sorted positions of the rows that existed at the last merge.
     early: Vec<usize>,
     /// The positions of the rows that were added since then, by full key.
     late: BTreeMap<StoredKey, usize>,
@@ -141,10 +141,10 @@ impl Order {
     /// Adds the rows that were written since the last call to the order.
     fn update(&mut self, rows: &Entries) {
         let known = self.known();
-        // Scans wait for this update, and the apply loop may wait for the scans, so the update must be fast. If there
-        // are many new rows, a full sort is used, which avoids an allocation per row.
-        if rows.len() - known > known / 8 {
-            self.early = in_order(rows);
+        // Scans wait for this update, and the apply loop may wait for the scans, so the update must be fast. Many new
+        // rows are sorted and merged, which avoids an allocation per row, but copies all positions.
+        if rows.len() - known > known / STATE_MERGE_RATIO {
+            self.early = merge(rows, &self.early, &in_order(rows, self.early.len()));
             self.late.clear();
         } else {
             let late = rows.iter().enumerate().skip(known);
@@ -154,25 +154,47 @@ impl Order {
     }
 }
 
-/// Returns the positions of all rows, sorted by key.
+/// Returns the positions from `from` on, sorted by key.
 ///
 /// The keys are scattered in memory, and most share a prefix. The 16 bytes after the common prefix are therefore copied
 /// and compared first.
-fn in_order(rows: &Entries) -> Vec<usize> {
-    let keys = || rows.iter().map(|(full_key, _)| full_key);
+fn in_order(rows: &Entries, from: usize) -> Vec<usize> {
+    let keys = || rows.iter().skip(from).map(|(full_key, _)| full_key);
     let first = keys().next().map(|full_key| full_key.to_vec()).unwrap_or_default();
     let common = keys().fold(first.len(), |common, full_key| {
         common_prefix_len(&first[..common], full_key)
     });
     let mut positions: Vec<(u128, usize)> = keys()
-        .enumerate()
-        .map(|(position, full_key)| (sort_prefix(full_key, common), position))
+        .zip(from..)
+        .map(|(full_key, position)| (sort_prefix(full_key, common), position))
         .collect();
-    positions.sort_unstable_by(|one, other| match one.0.cmp(&other.0) {
+    // The stable sort takes advantage of ascending runs, which bulk writes produce.
+    positions.sort_by(|one, other| match one.0.cmp(&other.0) {
         Ordering::Equal => key_at(rows, one.1).cmp(&key_at(rows, other.1)),
         order => order,
     });
     positions.into_iter().map(|(_, position)| position).collect()
+}
+
+/// Merges two lists of positions that are sorted by key. It compares few keys if the added ones are close together.
+fn merge(rows: &Entries, mut rest: &[usize], added: &[usize]) -> Vec<usize> {
+    let mut merged = Vec::with_capacity(rest.len() + added.len());
+    for position in added {
+        let key = key_at(rows, *position);
+        let is_before = |other: &usize| key_at(rows, *other) < key;
+        // Search exponentially, because the place is usually near.
+        let mut end = 1;
+        while rest.get(end - 1).is_some_and(is_before) {
+            end *= 2;
+        }
+        let start = end / 2;
+        let count = start + rest[start..rest.len().min(end - 1)].partition_point(is_before);
+        merged.extend_from_slice(&rest[..count]);
+        merged.push(*position);
+        rest = &rest[count..];
+    }
+    merged.extend_from_slice(rest);
+    merged
 }
 
 fn key_at(rows: &Entries, position: usize) -> Option<&[u8]> {
@@ -366,7 +388,7 @@ mod tests {
         let mut expected: std::collections::BTreeSet<Vec<u8>> = std::collections::BTreeSet::new();
         // Large and small rounds exercise both ways of updating the order. The keys include prefixes of other keys and
         // trailing zeros.
-        for (from, until) in [(0_u32, 3000), (3000, 3010), (3010, 9000)] {
+        for (from, until) in [(0_u32, 3000), (3000, 3010), (3010, 3200), (3200, 3205), (3205, 9000)] {
             for number in from..until {
                 let scattered = number.wrapping_mul(2_654_435_761);
                 let mut key = format!("account/{}", scattered % 500).into_bytes();

@@ -27,7 +27,7 @@ use crate::durable;
 use crate::format::STATE;
 use crate::limits::{
     FJALL_BLOB_STALE_RATIO, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
-    FJALL_SEPARATION_BYTES,
+    FJALL_ROW_OVERHEAD_BYTES, FJALL_SEPARATION_BYTES,
 };
 use errors::catch_panics;
 use files::KnownFiles;
@@ -311,7 +311,7 @@ impl Backend for FjallBackend {
 
     fn write(&self, batch: Vec<Write>) -> Result<(), Error> {
         let bytes = |(_, key, row): &Write| key.len() + row.as_ref().map_or(0, |row| row.document.len());
-        let bytes: usize = batch.iter().map(bytes).sum();
+        let bytes = batch.iter().map(bytes).sum::<usize>() + batch.len() * FJALL_ROW_OVERHEAD_BYTES;
         let is_large = bytes as u64 > FJALL_MEMTABLE_BYTES;
         // Unlike a batch, an ingestion requires sorted keys and does not stall when compaction falls behind.
         let may_be_files = || {
