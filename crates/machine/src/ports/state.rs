@@ -41,6 +41,14 @@ pub trait StateRead {
 pub trait StateTxn: StateRead {
     /// Writes a row.
     fn put(&mut self, table: TableId, key: &[u8], row: Row);
+    /// Writes a row under a key that the caller knows to have none.
+    fn insert(&mut self, table: TableId, key: &[u8], row: Row) {
+        debug_assert!(
+            !matches!(self.get(table, key), Ok(Some(_))),
+            "the key already has a row"
+        );
+        self.put(table, key, row);
+    }
     /// Removes a row.
     fn delete(&mut self, table: TableId, key: &[u8]);
     /// Writes a row with its precomputed hash, or deletes the row. Returns the hash of the previous row.

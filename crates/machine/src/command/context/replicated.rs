@@ -27,17 +27,23 @@ impl CommandContext<'_> {
         key: &[u8],
         image: Option<&RowImage>,
     ) -> Result<Option<RowImage>, Misuse> {
+        if let Some(image) = image {
+            return self.put_image(table, key, image).map(Some);
+        }
+        self.effects.bytes = 0;
+        self.delete(table, key).map(|()| None)
+    }
+
+    /// Writes a row with its expiry time. Returns the row as it will be stored.
+    pub(crate) fn put_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
         // The size limit of a command does not apply, because one source entry can contain many commands.
         self.effects.bytes = 0;
-        let Some(image) = image else {
-            return self.delete(table, key).map(|()| None);
-        };
         let image = self.as_written(table, key, image)?;
         self.put(table, key, &image.document)?;
         if let Some(at) = image.expires_at {
             let (id, _) = self.tables.find(table)?;
             self.set_expiry(id, key, Some(at.0.to_string().as_bytes()))?;
         }
-        Ok(Some(image))
+        Ok(image)
     }
 }

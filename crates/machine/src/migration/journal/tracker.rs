@@ -102,6 +102,15 @@ impl StateTxn for Tracker<'_> {
         self.txn.put(table, key, row);
     }
 
+    fn insert(&mut self, table: TableId, key: &[u8], row: Row) {
+        if self.tables.contains_key(&table) {
+            (self.originals.entry((table, Bytes::copy_from_slice(key)))).or_insert(None);
+        } else if table == TIMER_TABLE {
+            self.before_write(table, key);
+        }
+        self.txn.insert(table, key, row);
+    }
+
     fn delete(&mut self, table: TableId, key: &[u8]) {
         self.before_write(table, key);
         self.txn.delete(table, key);

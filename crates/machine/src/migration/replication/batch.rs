@@ -285,4 +285,4 @@ impl Machine {
 
 /// The number of independent rows in a batch. It affects the positions in table feeds, so changing it requires a new
 /// level.
-const CHUNK_ROWS: usize = 128;
+pub(super) const CHUNK_ROWS: usize = 128;

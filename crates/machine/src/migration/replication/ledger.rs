@@ -176,23 +176,26 @@ impl Record {
 
     /// Encodes the record. Returns `None` if it is empty, and so must not be stored.
     pub(super) fn pack(&self, id: &RowId) -> Option<Bytes> {
-        let mut out = Vec::new();
         match self.hashes_in_place(id) {
-            Some((source, target)) => {
-                out.reserve_exact(1 + size_of::<u128>());
-                out.push(IN_PLACE);
-                source.encode(&mut out);
-                if target != source {
-                    target.encode(&mut out);
-                }
-            }
-            None if self.source.is_none() && self.target.is_none() => return None,
+            Some((source, target)) => Some(Record::pack_in_place(source, target)),
+            None if self.source.is_none() && self.target.is_none() => None,
             None => {
-                out.push(GENERAL);
+                let mut out = vec![GENERAL];
                 self.encode(&mut out);
+                Some(out.into())
             }
         }
-        Some(out.into())
+    }
+
+    /// Encodes a record that is [in place](Record::in_place).
+    pub(super) fn pack_in_place(source_hash: u128, target_hash: u128) -> Bytes {
+        let mut out = Vec::with_capacity(1 + size_of::<u128>());
+        out.push(IN_PLACE);
+        source_hash.encode(&mut out);
+        if target_hash != source_hash {
+            target_hash.encode(&mut out);
+        }
+        out.into()
     }
 
     /// Decodes the result of [`Record::pack`].

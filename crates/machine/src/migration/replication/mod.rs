@@ -7,6 +7,7 @@
 
 mod audit;
 mod batch;
+mod bulk;
 mod commands;
 mod ledger;
 mod page;

@@ -216,6 +216,12 @@ impl Machine {
         let known = known_rows(pass, position, until, rows.len() + pass.budget, &*world.txn)?;
         let until = known.cut_at().or(until).cloned();
         let rows = &rows[..rows.partition_point(|(key, _)| has_passed(until.as_ref(), key))];
+        let loaded = if known.rows.is_empty() {
+            self.bulk_load(pass, position, rows, world)?
+        } else {
+            0
+        };
+        let rows = &rows[loaded..];
         // In such a table, only the row itself can create its record.
         let is_isolated =
             pass.state.mapping.is_identity(&pass.plan.tables[position], position) && !pass.is_looked_up(position);

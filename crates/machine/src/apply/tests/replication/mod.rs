@@ -1,5 +1,6 @@
 //! Tests of verified migrations, in which one machine applies the pages of another.
 
+mod bulk;
 mod commands;
 mod mapped;
 mod pair;
