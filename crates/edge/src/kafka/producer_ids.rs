@@ -37,23 +37,25 @@ impl Connection {
 
     async fn new_producer(&self) -> OperationResult {
         let (broker, send) = (&self.broker, Action::to(Right::Send));
+        let catalog = broker.cluster.catalog();
+        // Only the successor has the roles that were granted after the switch.
+        if let Some(fence) = catalog.cluster.service.successor() {
+            let allocated = self.new_producer_at_successor(fence).await.map_err(|reason| {
+                broker.log_rejected(self.transport.peer, &reason);
+                RETRY
+            });
+            return allocated?.ok_or(Code::CLUSTER_AUTHORIZATION_FAILED.into());
+        }
         if !broker.authenticator.is_still_allowed(&self.client, &send) {
             self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        }
-        let catalog = broker.cluster.catalog();
-        if let Some(fence) = catalog.cluster.service.successor() {
-            return self.new_producer_at_successor(fence).await.map_err(|reason| {
-                broker.log_rejected(self.transport.peer, &reason);
-                RETRY.into()
-            });
         }
         let leader = broker.cluster.status().leader.ok_or(RETRY)?;
         let body = Body::Kafka(vec![self.request(Operation::NewProducer)]);
         only_result(broker.propose(body, leader).await?)
     }
 
-    /// Returns an id that the successor has allocated for this client's principal, or the reason for the failure.
-    async fn new_producer_at_successor(&self, fence: &Fence) -> Result<u64, String> {
+    /// Returns an id that the successor has allocated for this client's principal, or `None` if it may not produce.
+    async fn new_producer_at_successor(&self, fence: &Fence) -> Result<Option<u64>, String> {
         let environment = &self.broker.environment;
         // The lookup confirms that the successor responds at its addresses, and that it accepts Kafka clients.
         self.broker.successor.get(environment, fence).await?;
@@ -62,7 +64,7 @@ impl Connection {
         let failed =
             |reason: String| format!("the cluster that has taken over did not allocate a producer id: {reason}");
         let response = response.await.map_err(|error| failed(error.to_string()))?;
-        u64::from_bytes(&response).map_err(|error| failed(error.to_string()))
+        Option::from_bytes(&response).map_err(|error| failed(error.to_string()))
     }
 }
 
@@ -89,7 +91,7 @@ fn as_retry(error: KafkaError) -> KafkaError {
     post, path = "/v1/handover/producers", tag = "migrations", operation_id = "allocate_producer_id",
     request_body(content = Vec<u8>, description = "The producer's principal.", content_type = "application/octet-stream"),
     responses(
-        (status = 200, description = "The id.", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 200, description = "The id, if the principal may produce.", body = Vec<u8>, content_type = "application/octet-stream"),
         Problems,
     ),
 )]
@@ -114,11 +116,9 @@ pub(crate) async fn allocate(api: Api, request: Request) -> Result<Vec<u8>, ApiE
         Some(_) | None => api.cluster.propose(body).await,
     };
     match only_result(decision.map_err(|error| unavailable(error.to_string()))?) {
-        Ok(id) => Ok(id.to_bytes()),
-        Err(error) if error.code == Code::CLUSTER_AUTHORIZATION_FAILED => {
-            let detail = "the principal has neither the right `send` nor `produce`; the request had no effect";
-            Err(ApiError::new(wire::Code::PermissionDenied, detail))
-        }
+        Ok(id) => Ok(Some(id).to_bytes()),
+        // Status 403 would mean that the sender may not act for the principal.
+        Err(error) if error.code == Code::CLUSTER_AUTHORIZATION_FAILED => Ok(None::<u64>.to_bytes()),
         Err(_) => Err(unavailable("the entry was not applied".to_owned())),
     }
 }
