@@ -201,12 +201,18 @@ impl Running<'_> {
         let (Some(switch), table) = (self.migration.plan.since, page.tables[position].as_ref()) else {
             return false;
         };
-        let is_discontinuous = self.is_discontinuous(position, table);
         match self.state.versions {
-            Some(_) => is_discontinuous && self.has_new_version(page),
+            Some(_) => self.is_discontinuous(position, table) && self.has_new_version(page),
             // The plan does not include the version that the source ran at the switch.
-            None => self.has_upgrades() && table.map_or(is_discontinuous, |table| table.since > switch),
+            None => self.has_upgrades() && table.map_or(self.has_local_target(position), |table| table.since > switch),
         }
+    }
+
+    /// Returns whether this cluster has one of the tables to which the source's table maps.
+    fn has_local_target(self, position: usize) -> bool {
+        let spec = &self.migration.plan.tables[position];
+        let targets = self.state.mapping.targets_of(spec, position);
+        targets.iter().any(|target| self.table_id(target).is_some())
     }
 
     /// Returns whether this cluster has run moves since the last page or the plan, in an upgrade or its revert.
@@ -221,14 +227,8 @@ impl Running<'_> {
     /// Returns whether the journal does not lead from the rows that were consumed to those of the source's table.
     fn is_discontinuous(self, position: usize, table: Option<&SourceTable>) -> bool {
         let source = &self.state.sources[position];
-        if table.is_none() && self.origin.is_reverse {
-            let targets = self
-                .state
-                .mapping
-                .targets_of(&self.migration.plan.tables[position], position);
-            if targets.iter().all(|target| self.table_id(target).is_none()) {
-                return false;
-            }
+        if table.is_none() && self.origin.is_reverse && !self.has_local_target(position) {
+            return false;
         }
         match self.state.versions {
             Some(_) => source.since != table.map(|table| table.since),

@@ -69,3 +69,27 @@ fn moves_block_a_reverse_migration() {
         pair.assert_blocked();
     }
 }
+
+#[test]
+fn removed_table_blocks_a_rescan() {
+    for has_gap in [false, true] {
+        let mut pair = with_rows(&["a 1"]);
+        pair.migrate(true);
+        pair.switch();
+        pair.options.mirrors_source = true;
+        pair.start(true);
+        if has_gap {
+            write(&mut pair.source, &["b 2"]);
+            pair.trim_journal();
+            pair.step();
+        } else {
+            pair.resynchronize(false, false);
+        }
+        let (change, (request, mut page)) = (pair.change, pair.read_page().unwrap());
+        page.tables[0] = None;
+        page.changes.clear();
+        let decision = pair.propose(Replicate::Page { change, request, page });
+        assert_eq!(refusal(decision), "migration_invalid");
+        assert_eq!(rows(&pair.target, "notes"), ["a 1"]);
+    }
+}
