@@ -51,7 +51,8 @@ impl Running<'_> {
         };
         Err(format!(
             "command {} would receive unchanged rows of table {} again, because an earlier migration sent them, and \
-             {cause}: to send them again, run `seachange migrate resume --overwrite`, or else stop this migration",
+             {cause}: stop this migration, or run `seachange migrate resume --overwrite` to send them again, which \
+             also lets the migration's other tables replace rows that this cluster wrote",
             spec.command, spec.from
         ))
     }
