@@ -97,8 +97,8 @@ pub(super) async fn outside_tables(admin: &Admin, application: &str) -> Vec<Omis
     ] {
         match result {
             Ok(found) => omissions.extend(found),
-            // The node's release does not have this kind of state.
-            Err(error) if error.code() == Code::NotFound => {}
+            // The node's release or the cluster's level does not have this kind of state.
+            Err(error) if matches!(error.code(), Code::NotFound | Code::UnknownTable) => {}
             Err(error) => {
                 let message = format!(
                     "any {}, which could not be listed ({})",
