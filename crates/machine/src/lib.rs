@@ -102,7 +102,8 @@ pub use ports::{
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Caller, Holder, OWNER, Requester, ScramKeys, Token, TokenId, Verdict,
+    ANONYMOUS, AUDIT_STREAM, Access, Caller, DOCUMENTS_ABOUT, Holder, OWNER, Requester, ScramKeys, Token, TokenId,
+    Verdict,
 };
 pub use security::model::action::Action;
 pub use security::model::change::ChangeAccess;

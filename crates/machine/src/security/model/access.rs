@@ -352,4 +352,4 @@ impl Requester {
 }
 
 /// The manifest text that distinguishes the built-in application from a user's application of the same name.
-pub(crate) const ABOUT: &str = "Collections of JSON documents, without code of one's own";
+pub const DOCUMENTS_ABOUT: &str = "Collections of JSON documents, without code of one's own";

@@ -1,7 +1,7 @@
 //! The lookups of versions, tables and permissions that every command needs.
 
 use super::{ApplicationVersion, Catalog};
-use crate::security::model::access::ABOUT;
+use crate::security::model::access::DOCUMENTS_ABOUT;
 use crate::{
     Action, Caller, Contract, DOCUMENTS, Feature, Right, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM, TableId,
     Version,
@@ -88,7 +88,7 @@ impl Catalog {
     /// Returns whether `application` is the built-in documents application, which need not be installed yet.
     #[must_use]
     pub fn is_builtin_documents(&self, application: &str) -> bool {
-        let is_builtin = |version: &crate::ApplicationVersion| version.manifest.about == ABOUT;
+        let is_builtin = |version: &crate::ApplicationVersion| version.manifest.about == DOCUMENTS_ABOUT;
         application == DOCUMENTS && self.active_version(DOCUMENTS).is_none_or(is_builtin)
     }
 

@@ -168,6 +168,16 @@ async fn dry_run_lists_losses_for_0_2_0() {
     let is_missing = |check| missing.iter().any(|(code, ..)| *code == check);
     assert!(is_missing("unverified_rows") && !is_missing("unverified_expiry"));
 
+    let report = dry_run(
+        &target,
+        1,
+        &[&switch[..], &["--exclude", "ledger.accounts:skipped"]].concat(),
+    );
+    assert_eq!(
+        findings(&report, Accepted),
+        [("filtered_rows", "ledger.accounts:skipped", Some(1))]
+    );
+
     // The destination requires exactly the names that the dry run lists.
     for (_, name, _) in losses {
         assert_eq!(target.run(&switch).code, 1, "{switch:?}");
@@ -181,6 +191,10 @@ async fn dry_run_lists_losses_for_0_2_0() {
         findings(&dry_run(&target, 1, &switch), Blocked),
         [("not_ready", "", None)]
     );
+    let third = start_cluster(&old, 1, &[], &environment).await;
+    let report = dry_run(&CommandLine::of(&third), 1, &switch);
+    assert_eq!(findings(&report, Blocked), [("not_ready", "", None)]);
+    third.stop().await;
     green.stop().await;
     blue.stop().await;
 }

@@ -104,6 +104,10 @@ async fn refused_switch_changes_nothing() {
     line.ok(&[&switch[..], &["--exclude", "orders"]].concat());
     assert_ne!(state().await.0, before.0);
     assert!(dry_run(&line, 0, &["migrate", "revert"]).can_revert);
+
+    let (third, _) = cluster(1).await;
+    let report = dry_run(&CommandLine::of(&third), 1, &switch);
+    assert_eq!(findings(&report, Status::Blocked), [("not_ready", "", None)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,8 @@ fn bulk_load_matches_the_general_path() {
     let [bulk, general] = ["z", "a"].map(copy_beside);
     let stored = |pair: &Pair| {
         let mut rows = pair.target.rows.rows.clone();
-        rows.retain(|(table, key), _| *table != SYSTEM_TABLE && key != b"z" && key != b"a");
+        // The keys of the local row's index entries also end with its key.
+        rows.retain(|(table, key), _| *table != SYSTEM_TABLE && !matches!(key.last(), Some(b'a' | b'z')));
         rows
     };
     assert_eq!(stored(&bulk), stored(&general));

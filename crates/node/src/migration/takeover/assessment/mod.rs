@@ -62,6 +62,9 @@ async fn all_findings(
     if let Some(obstacle) = readiness::wrong_role(assessment) {
         return Ok(vec![obstacle]);
     }
+    if let Some(obstacle) = readiness::other_successor(catalog, &source.handover().await?) {
+        return Ok(vec![obstacle]);
+    }
     let (inventory, context) = futures::try_join!(assessment.inventory(&source), advice::Context::fetch(&source))?;
     let mut findings = readiness::obstacles(assessment);
     findings.extend(assessment.findings(&inventory));

@@ -1,8 +1,9 @@
 //! Explains why this cluster's own state does not permit a takeover, or a complete revert.
 
+use client::wire::{HandoverRecord, ServedBy};
 use client::{Admin, Error};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{Change, ChangeId, Migration, Stage};
+use machine::{Catalog, Change, ChangeId, Migration, Stage};
 
 use super::{Assessment, TABLE};
 use crate::migration::rollback::irreversible_tables;
@@ -21,6 +22,12 @@ pub(super) fn wrong_role(assessment: Assessment<'_>) -> Option<Finding> {
         return None;
     }
     catalog.takeover_obstacle(plan).map(not_ready)
+}
+
+/// Returns the obstacle if the source has handed over to a third cluster.
+pub(super) fn other_successor(catalog: &Catalog, source: &HandoverRecord) -> Option<Finding> {
+    let is_taken = source.served_by == ServedBy::Another && source.other != Some(catalog.cluster.id.name());
+    is_taken.then(|| not_ready("a third cluster has taken over from the source".to_owned()))
 }
 
 /// Returns the other obstacles, except for the blocked rows of following migrations, which are separate findings.

@@ -57,19 +57,31 @@ pub(super) fn missing_checks(source: Option<Level>) -> impl Iterator<Item = Take
     })
 }
 
-/// Reports the rows that a migration has filtered or skipped. Its table feeds have one count for both causes.
+/// Reports the rows that a migration has filtered or skipped. Release 0.2.0 has one count for both causes, and counts a
+/// copied row that a transform later filters as deleted.
 pub(super) fn left_out(migration: &MigrationRecord, excluded: &[String]) -> Vec<TakeoverFinding> {
     let mut findings = Vec::new();
-    for record in migration.tables.iter().filter(|table| table.left_out > 0) {
-        let (code, cause) = match record.program {
-            Some(_) => ("filtered_rows", "filtered"),
-            None => ("skipped_rows", "skipped"),
-        };
+    for record in &migration.tables {
         let (table, count) = (format!("{}.{}", migration.application, record.from), record.left_out);
-        let message = format!("{cause} rows and changes of table {table} stay behind: {count}");
-        let mut loss = finding(code, Status::Warning, &format!("{table}:{cause}"), message);
+        let (code, causes): (_, &[&str]) = match record.program {
+            Some(_) => ("filtered_rows", &["filtered", "skipped"]),
+            None => ("skipped_rows", &["skipped"]),
+        };
+        let mut message = format!(
+            "{} rows and changes of table {table} stay behind: {count}",
+            causes.join(" or ")
+        );
+        if record.program.is_some() && record.deleted > 0 {
+            message += &format!(", and up to {} that are counted as deleted", record.deleted);
+        } else if count == 0 {
+            continue;
+        }
+        let named = |cause: &&str| finding(code, Status::Warning, &format!("{table}:{cause}"), &message);
+        let is_accepted = |loss: &TakeoverFinding| excluded.iter().any(|name| accepts(name, loss));
+        let accepted = causes.iter().map(named).find(is_accepted);
+        let mut loss = accepted.unwrap_or_else(|| named(&causes[0]));
         loss.count = Some(count);
-        if excluded.iter().any(|name| accepts(name, &loss)) {
+        if is_accepted(&loss) {
             loss.status = Status::Accepted;
         }
         findings.push(loss);

@@ -5,7 +5,7 @@ use client::wire::{
     StreamRecord, TimersParameters, TopicRecord, VersionInfo,
 };
 use client::{Admin, Error};
-use machine::{DOCUMENTS, Feature, Level, TRANSFORM};
+use machine::{DOCUMENTS, DOCUMENTS_ABOUT, Feature, Level, TRANSFORM};
 
 /// The state that both clusters provide.
 pub(super) struct Cluster {
@@ -65,8 +65,9 @@ impl Inventory {
         migrations.retain(|it| it.cluster == theirs.handover.cluster && !it.stage.is_final());
         let (source_level, mut unportable_timers) = (Level(level.level), Vec::new());
         if source_level >= Feature::FailedTimers.level() {
-            for (name, _) in theirs.active() {
-                if has_unportable_timers(source, name).await? {
+            for (name, version) in theirs.active() {
+                let is_builtin = name == DOCUMENTS && version.manifest.about == DOCUMENTS_ABOUT;
+                if has_unportable_timers(source, name, is_builtin).await? {
                     unportable_timers.push(name.to_owned());
                 }
             }
@@ -99,13 +100,13 @@ impl Inventory {
     }
 }
 
-async fn has_unportable_timers(source: &Admin, application: &str) -> Result<bool, Error> {
+async fn has_unportable_timers(source: &Admin, application: &str, is_builtin: bool) -> Result<bool, Error> {
     let first = TimersParameters {
         limit: Some(1),
         ..TimersParameters::default()
     };
     // Every timer of the built-in application runs a command that its module of level 2 lacks.
-    let page = if application == DOCUMENTS {
+    let page = if is_builtin {
         source.timers(application, &first).await
     } else {
         source.failed_timers(application, &first).await

@@ -10,9 +10,13 @@ use super::inventory::Inventory;
 
 /// Returns the obstacle if the clusters' roles rule out the takeover. No other finding is meaningful then.
 pub(super) fn wrong_role(inventory: &Inventory) -> Option<TakeoverFinding> {
-    let (source, own) = (&inventory.source.handover.cluster, &inventory.destination.handover);
+    let (theirs, own) = (&inventory.source.handover, &inventory.destination.handover);
+    let source = &theirs.cluster;
     let reason = match own.served_by {
         _ if own.cluster == *source => "a cluster cannot take over from itself",
+        _ if theirs.served_by == ServedBy::Another && theirs.other.as_ref() != Some(&own.cluster) => {
+            "a third cluster has taken over from the source"
+        }
         ServedBy::Itself if own.predecessors.contains(source) => {
             "the destination has already taken over from the source"
         }
