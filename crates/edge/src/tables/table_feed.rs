@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::wire::{ChangedBy, Code, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
-    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, Index, Offset, ReadError, SwitchFeed, feed_of,
+    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, Index, Offset, ReadError, SwitchFeed, TimeMs, feed_of,
 };
 
 use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
@@ -331,6 +331,23 @@ impl TableFeed {
         tables::service::expires_at(&self.span.api, &self.application, &self.table, key.clone()).await
     }
 
+    /// Returns the expiry time for a change record: the row's current one, or else, if the row has expired or was
+    /// deleted, the one that was recorded with the change.
+    ///
+    /// A recorded time that was cleared since must not be reported. A migration at level 2 cannot clear a table's first
+    /// expiry times in the batch that sets them, and would delete those rows.
+    async fn changed_expiry(&self, key: &Bytes, recorded: Option<TimeMs>) -> Result<Option<u64>, ApiError> {
+        let current = self.expires_at(key).await?;
+        let (None, Some(recorded)) = (current, recorded) else {
+            return Ok(current);
+        };
+        let api = &self.span.api;
+        let (_, row) = api
+            .get(&self.application, &self.table, key.clone(), Consistency::Stale)
+            .await?;
+        Ok(row.is_none().then_some(recorded.0))
+    }
+
     /// Returns the shape in which the active version reads documents.
     fn shape(&self) -> u16 {
         let catalog = self.span.api.cluster.catalog();
@@ -370,10 +387,9 @@ impl TableFeed {
                     command: change.command,
                     time_ms: change.time.0,
                 };
-                let expires_at_ms = match (change.expires_at, &change.document) {
-                    (Some(recorded), _) => recorded.map(|at| at.0),
-                    (None, Some(_)) => self.expires_at(&change.key).await?,
-                    (None, None) => None,
+                let expires_at_ms = match change.document {
+                    Some(_) => self.changed_expiry(&change.key, change.expires_at.flatten()).await?,
+                    None => None,
                 };
                 let row = FollowedRow {
                     expires_at_ms,

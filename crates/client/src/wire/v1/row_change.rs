@@ -45,8 +45,8 @@ pub struct FollowedRow {
     pub key: Bytes,
     /// The shape and document as they were written, or `None` if the row was deleted.
     pub document: Option<(u16, Bytes)>,
-    /// The row's expiry time in milliseconds since the Unix epoch, or `None` if the row does not expire. For a change that
-    /// was recorded at level 3, it is the time as of that change. Otherwise, it is the time when the record was read.
+    /// The row's expiry time in milliseconds since the Unix epoch, or `None` if the row does not expire. It is the
+    /// row's time when the record was read. From level 3, it is the time as of the change if the row no longer exists.
     pub expires_at_ms: Option<u64>,
 }
 
