@@ -51,8 +51,8 @@ impl Running<'_> {
         };
         Err(format!(
             "command {} would receive unchanged rows of table {} again, because an earlier migration sent them, and \
-             {cause}: stop this migration, or run `seachange migrate resume --overwrite` to send them again, which \
-             also lets the migration's other tables replace rows that this cluster wrote",
+             {cause}: stop this migration, or run `seachange migrate resume ID --overwrite` to send them again, \
+             which also lets the migration's other tables replace rows that this cluster wrote",
             spec.command, spec.from
         ))
     }

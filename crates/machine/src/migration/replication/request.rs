@@ -284,7 +284,7 @@ impl Running<'_> {
         if page.next.history != state.options.source_history && !state.accepts_history {
             return Err(
                 "the source has been recovered, and may have lost rows that were already copied; to make \
-                        this cluster match it, run `seachange migrate resume --accept-restored-source`"
+                        this cluster match it, run `seachange migrate resume ID --accept-restored-source`"
                     .to_owned(),
             );
         }

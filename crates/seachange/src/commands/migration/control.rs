@@ -50,6 +50,9 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
         admin.control_migration(id, &step).await?;
     }
     let was_stuck = show::is_stuck(&before);
+    // Release 0.2.0 does not wait for a problem other than a row, and scripts may rely on that for feed migrations.
+    let retries =
+        was_stuck || rescans || (before.engine == MigrationEngine::Journal && before.record.trouble.is_some());
     let has_result = |now: &MigrationDetails| {
         let is_blocked = now.record.trouble.is_some();
         let has_progress = !is_blocked && (!was_stuck || has_passed_stuck_rows(&before, now));
@@ -57,7 +60,7 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
     };
     let deadline = environment.clock.now() + RETRY_TIME_MAX;
     let mut details = show::fetch(&admin, id).await?;
-    while (was_stuck || rescans) && !has_result(&details) && environment.clock.now() < deadline {
+    while retries && !has_result(&details) && environment.clock.now() < deadline {
         environment.sleep(POLL_INTERVAL / 4).await;
         details = show::fetch(&admin, id).await?;
     }
@@ -69,7 +72,7 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
         ));
     }
     show::print(&details, cluster)?;
-    if was_stuck || rescans {
+    if retries {
         check_outcome(&details)?;
     }
     Ok(())

@@ -211,6 +211,16 @@ async fn restored_source_needs_confirmation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn resume_fails_while_still_blocked() {
+    let mut pair = Pair::new().await;
+    let id = pair.target.json(&pair.start(&["--follow"]))["id"].to_string();
+    pair.blue.kill(0).unwrap();
+    let is_blocked = async || pair.target.json(&["migrate", "show", &id])["trouble"].is_string();
+    wait_until(&pair.environment, is_blocked).await;
+    assert_eq!(pair.target.run(&["migrate", "resume", &id]).code, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rerun_drops_only_unchanged_collections() {
     let ((blue, environment), (green, _)) = (cluster(1).await, cluster(1).await);
     let [old, new] = [&blue, &green].map(|it| Http::new(environment.clone(), Options::new(it.addresses())).unwrap());
