@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use client::Admin;
 use environment::Environment;
+use machine::limits;
 
 use self::mapping::MappingArgs;
 use self::remote::{EtcdFlags, Remote, RemoteFlags};
@@ -129,10 +130,10 @@ pub struct StartArguments {
     #[arg(long)]
     pub estimate: bool,
     /// Number of tables to copy at the same time [default: 1]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=limits::MANIFEST_ITEMS_MAX as u64))]
     pub concurrency: Option<u64>,
     /// Maximum number of rows to read and write at once [default: automatic]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=limits::MIGRATION_PAGE_ROWS_MAX as u64))]
     pub page_size: Option<u64>,
     /// Replace rows that this cluster wrote or changed, instead of stopping at the first one
     #[arg(long)]

@@ -58,8 +58,8 @@ pub struct TakeoverFlags {
     /// Maximum time for which the other cluster holds requests; it resumes serving if the takeover takes longer
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
-    /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:filtered,
-    /// APP.TABLE:skipped or APP.TABLE:untraced for rows; can be repeated
+    /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:CAUSE for rows
+    /// that are filtered, skipped, irreversible or untraced; can be repeated
     #[arg(long, alias = "leave", visible_alias = "accept", value_name = "NAME")]
     pub exclude: Vec<String>,
     /// List what would stay behind, change or remain unverified, and change nothing
