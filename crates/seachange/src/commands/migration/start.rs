@@ -1,7 +1,9 @@
 //! `seachange migrate start`: plans a migration, and waits for its initial copy.
 
 use client::Admin;
-use client::wire::{ExtendedMigrationRequest, MappingSpec, MigrationRequest, MigrationTableSpec, Stage};
+use client::wire::{
+    ExtendedMigrationRequest, MappingSpec, MigrationEngine, MigrationRequest, MigrationTableSpec, Stage,
+};
 use environment::Environment;
 use machine::DOCUMENTS;
 
@@ -10,6 +12,7 @@ use super::source::{self, Source};
 use super::{StartArguments, collections, control, estimate, show};
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
+use crate::cli::output;
 use crate::commands::apps::package::install_transform;
 
 impl StartArguments {
@@ -91,7 +94,9 @@ impl StartArguments {
         }
         let mut planned = Vec::new();
         if !self.app.is_empty() || !self.topics.enabled {
-            planned.push(self.plan(&admin, mapping, &environment).await?);
+            let id = self.plan(&admin, mapping, &environment).await?;
+            warn_if_unverified(&admin, id).await?;
+            planned.push(id);
         }
         if self.topics.enabled {
             planned.push(self.topics.plan(&admin, &self).await?);
@@ -152,6 +157,17 @@ impl StartArguments {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Warns if a migration lacks the checks that require level 3 in both clusters.
+async fn warn_if_unverified(admin: &Admin, id: u64) -> anyhow::Result<()> {
+    if show::fetch(admin, id).await?.engine != MigrationEngine::Journal {
+        output::progress(
+            "warning: one of the clusters is below level 3, so this migration does not verify its copy, replaces rows \
+             that the target wrote, and does not run the moves of a later application version.",
+        );
+    }
+    Ok(())
 }
 
 fn is_unknown_field(error: &client::Error) -> bool {

@@ -295,3 +295,59 @@ async fn takeover_from_0_2_0_keeps_files() {
     green.stop().await;
     blue.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn takeover_by_0_2_0_keeps_files() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let blue = start_cluster(program(), 1, &[], &environment).await;
+    let green = start_cluster(&old, 1, &[], &environment).await;
+    install(program(), &blue, "resources-2");
+    install(&old, &green, "resources-2");
+    let (source, target, from) = (CommandLine::of(&blue), CommandLine::of(&green), blue.nodes()[0].http());
+    source.ok(&["send", "resources", "import", r#"[{"id":"db","kind":"server"}]"#]);
+    let start = ["migrate", "start", "--from", from, "--app", "resources", "--follow"];
+    let id = target.json(&start)["id"].to_string();
+    // During the pause, the chunk's expiry time is set and cleared, so both changes arrive in one batch.
+    target.ok(&["migrate", "pause", &id]);
+    let admin = Admin::new(environment, Options::new(blue.addresses())).unwrap();
+    let file = admin.store_blob("resources", "image/png", "attached").await.unwrap();
+    admin.store_blob("resources", "image/png", "abandoned").await.unwrap();
+    source.ok(&[
+        "send",
+        "resources",
+        "attach",
+        &json!({"id": "db", "file": file}).to_string(),
+    ]);
+    target.ok(&["migrate", "resume", &id]);
+
+    target.ok(&["migrate", "switch", "--from", from]);
+    let chunks = target.ok(&["watch", "resources", "pieces", "--once", "--json"]);
+    let counts = ["\"key", "\"expires_at_ms\""].map(|field| chunks.matches(field).count());
+    assert_eq!(counts, [2, 1], "{chunks}");
+    green.stop().await;
+    blue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_names_moves_that_0_2_0_omits() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let blue = start_cluster(program(), 1, &[], &environment).await;
+    let green = start_cluster(&old, 1, &[], &environment).await;
+    install(program(), &blue, "resources-1");
+    install(&old, &green, "resources-2");
+    let (target, from) = (CommandLine::of(&green), blue.nodes()[0].http());
+    let started = target.run(&["migrate", "start", "--from", from, "--app", "resources", "--follow"]);
+    assert_eq!(started.code, 0, "{started:?}");
+    assert_mentions(&started.err, &["warning", "moves"]);
+
+    let report = dry_run(&target, 0, &["migrate", "switch", "--from", from]);
+    let warnings = findings(&report, TakeoverFindingStatus::Warning);
+    assert!(
+        warnings.contains(&("omitted_moves", "resources.resources", None)),
+        "{warnings:?}"
+    );
+    green.stop().await;
+    blue.stop().await;
+}

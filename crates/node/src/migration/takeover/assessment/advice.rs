@@ -103,8 +103,10 @@ fn one_way_tables(assessment: Assessment<'_>, source: &Inventory) -> Vec<Finding
         for table in own.flat_map(|own| &own.manifest.tables).map(|spec| &spec.name) {
             if !is_filled(table) && theirs.manifest.tables.iter().all(|spec| spec.name != *table) {
                 let name = format!("{name}.{table}");
-                let message =
-                    format!("the source's version has no table {name}, so a revert would leave its rows behind");
+                let message = format!(
+                    "the source's version has no table {name}, so a revert would leave its rows behind, and any rows \
+                     that it already has become visible to clients"
+                );
                 findings.push(Finding::new("one_way_table", FindingStatus::Warning, name, message));
             }
         }
@@ -216,8 +218,8 @@ fn unverified(assessment: Assessment<'_>, id: ChangeId, migration: &Migration, s
     };
     let message = format!(
         "the rows of {name} are not verified with digests, because {cause}. Rows that exist only at the destination are not \
-         detected, and moves between versions do not run. Run `seachange migrate compare {id}` on the cluster that \
-         takes over{remedy}"
+         detected, rows that it wrote itself are replaced, and moves between versions do not run. Run \
+         `seachange migrate compare {id}` on the cluster that takes over{remedy}"
     );
     findings.push(Finding::new(
         "unverified_rows",

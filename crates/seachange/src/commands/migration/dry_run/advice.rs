@@ -1,6 +1,8 @@
 //! The findings that a destination of release 0.2.0 neither reports nor refuses a takeover for.
 
-use client::wire::{Collection, MigrationRecord, TakeoverFinding, TakeoverFindingStatus as Status};
+use client::wire::{
+    Collection, MigrationRecord, MigrationTableRecord, TakeoverFinding, TakeoverFindingStatus as Status,
+};
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::Finding;
 use machine::{DOCUMENTS, Feature, Level, Setting, TRANSFORM};
@@ -13,7 +15,7 @@ use super::losses::accepts;
 const EXPIRY: &str = "unverified_expiry";
 
 /// The checks and guarantees that a destination of release 0.2.0 does not provide, with their codes.
-const MISSING_CHECKS: [(&str, &str); 8] = [
+const MISSING_CHECKS: [(&str, &str); 10] = [
     (
         "unverified_rows",
         "rows and expiry times are not verified with digests (`seachange migrate compare` compares the documents)",
@@ -21,6 +23,14 @@ const MISSING_CHECKS: [(&str, &str); 8] = [
     (
         "unverified_target_rows",
         "rows that exist only at the destination are not detected (`seachange migrate compare` lists them)",
+    ),
+    (
+        "unverified_overwrites",
+        "a migration replaces rows that the destination wrote itself, even after `migrate finalize`",
+    ),
+    (
+        "unverified_moves",
+        "the moves of a later application version do not run on copied rows",
     ),
     (
         EXPIRY,
@@ -92,6 +102,7 @@ pub(super) fn left_out(migration: &MigrationRecord, excluded: &[String]) -> Vec<
 /// Returns the advice that depends on the state of both clusters.
 pub(super) fn findings(inventory: &Inventory) -> Vec<TakeoverFinding> {
     let mut findings = applications(inventory);
+    findings.extend(inventory.following().flat_map(|it| omitted_moves(inventory, it)));
     findings.extend(collections(inventory));
     findings.extend(consumers(inventory));
     findings.extend(settings(&inventory.source, &inventory.destination));
@@ -131,8 +142,10 @@ fn applications(inventory: &Inventory) -> Vec<TakeoverFinding> {
             let is_filled = migrations.flat_map(|it| &it.tables).any(|it| it.to == *table);
             if !is_filled && theirs.manifest.tables.iter().all(|spec| spec.name != *table) {
                 let name = format!("{name}.{table}");
-                let message =
-                    format!("the source's version has no table {name}, so a revert would leave its rows behind");
+                let message = format!(
+                    "the source's version has no table {name}, so a revert would leave its rows behind, and any rows \
+                     that it already has become visible to clients"
+                );
                 findings.push(finding("one_way_table", Status::Warning, &name, message));
             }
         }
@@ -145,6 +158,30 @@ fn applications(inventory: &Inventory) -> Vec<TakeoverFinding> {
         }
     }
     findings
+}
+
+/// Reports the tables whose rows the destination's version would have moved in an upgrade from the source's version.
+fn omitted_moves(inventory: &Inventory, migration: &MigrationRecord) -> Vec<TakeoverFinding> {
+    let application = &migration.application;
+    let versions = [&inventory.source, &inventory.destination].map(|cluster| cluster.active_version(application));
+    let [Some(theirs), Some(own)] = versions else {
+        return Vec::new();
+    };
+    let (earlier, later) = (theirs.manifest.version, own.manifest.version);
+    let due = own.moves.iter().filter(|one| one.since.unwrap_or(later) > earlier);
+    let tables = migration.tables.iter();
+    let tables = tables.filter(|table| table.program.is_none() && table.command.is_none());
+    let tables = tables.filter(|table| due.clone().any(|one| one.from == table.from));
+    let warning = |table: &MigrationTableRecord| {
+        let name = format!("{application}.{}", table.from);
+        let message = format!(
+            "version {later} moves data out of table {name}, but release 0.2.0 does not run moves on copied rows, so \
+             that data is lost at the switch. Upgrade the source to version {later} and migrate again, or upgrade the \
+             destination to release 0.3.0"
+        );
+        finding("omitted_moves", Status::Warning, &name, message)
+    };
+    tables.map(warning).collect()
 }
 
 /// Reports the copied collections that the source has dropped, or whose rules differ.
