@@ -76,7 +76,10 @@ impl SecureNetwork {
             let stream = self.inner.connect(address).await?;
             match tls.connect(stream, address).await {
                 Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
+                    // A node that has crashed during the handshake refuses this connection, and is not remembered.
+                    let stream = self.inner.connect(address).await?;
                     self.remember(address);
+                    return Ok(while_allowed(tls, stream));
                 }
                 connected => return connected,
             }

@@ -309,6 +309,27 @@ async fn distrusting_ca_invalidates_open_connections() {
 }
 
 #[tokio::test]
+async fn crash_during_handshake_keeps_tls() {
+    const TLS_HANDSHAKE: u8 = 0x16;
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    let (plain, tls) = (&fixture.environment.network, Some(fixture.open("a")));
+    let network = SecureNetwork::around(fixture.environment.clone(), tls, Plaintext::Accepted, None).network;
+    let mut address = "127.0.0.1:0".to_owned();
+    for _ in 0..2 {
+        let listener = plain.bind(&address).await.unwrap();
+        address = listener.local_addr().to_string();
+        let crash = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            drop(listener);
+            stream.read_u8().await.ok()
+        };
+        let (is_refused, first_byte) = tokio::join!(async { network.connect(&address).await.is_err() }, crash);
+        assert_eq!((is_refused, first_byte), (true, Some(TLS_HANDSHAKE)));
+    }
+}
+
+#[tokio::test]
 async fn distrusting_ca_disconnects_peers() {
     let (fixture, next) = (Fixture::new(), Fixture::new());
     fixture.node("a", 365);
