@@ -92,9 +92,29 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
     if details.record.stage != Stage::Aborted {
         admin.abort(id, None).await?;
+        warn_if_unchecked(&admin, &details).await?;
     }
     notify_source(&admin, &details, remote, environment).await?;
     show::print(&show::fetch(&admin, id).await?, cluster)
+}
+
+/// Warns if a migration was stopped before it had checked the unique indexes, which it does at the end of a scan.
+async fn warn_if_unchecked(admin: &Admin, stopped: &MigrationDetails) -> anyhow::Result<()> {
+    if show::verdict(stopped) != Some(MigrationVerdictState::Pending) {
+        return Ok(());
+    }
+    let applications = admin.apps().await?.apps.into_iter();
+    let versions = applications
+        .filter(|it| it.name == stopped.record.application)
+        .flat_map(|it| it.versions);
+    let mut indexes = versions.flat_map(|version| version.indexes.into_values().flatten());
+    if indexes.any(|index| index.unique) {
+        output::progress(
+            "warning: the migration was stopped before it had checked the unique indexes, so copied rows can share a \
+             unique value. Run it again, or delete the copied rows, before you use them.",
+        );
+    }
+    Ok(())
 }
 
 /// Tells the source cluster that it no longer has to record changes for this cluster, or to expect a takeover by it,

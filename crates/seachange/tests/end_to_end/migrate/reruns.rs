@@ -175,6 +175,67 @@ async fn every_switch_has_a_verified_way_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn returning_deleted_rows_need_acceptance() {
+    let pair = Pair::new().await;
+    pair.target.ok(&pair.start(&["--follow"]));
+    pair.target.ok(&["migrate", "switch", "--from", &pair.from]);
+    let stop = async |cluster: &LocalCluster| {
+        let (admin, line) = (pair.admin(cluster).here(), CommandLine::of(cluster));
+        let running = async || (admin.migrations().await.unwrap().migrations.into_iter()).find(|it| it.ended.is_none());
+        wait_until(&pair.environment, async || running().await.is_some()).await;
+        line.ok(&["migrate", "stop", &running().await.unwrap().id.to_string()]);
+    };
+    stop(&pair.blue).await;
+    pair.target.ok(&REMOVE);
+    let green = pair.green.nodes()[0].http();
+    pair.source.ok(&[
+        "migrate",
+        "start",
+        "--from",
+        green,
+        "--app",
+        "resources",
+        "--follow",
+        "--overwrite",
+    ]);
+    let stale = "resources.resources:stale";
+    let refused = pair.target.run(&["migrate", "revert"]);
+    assert!(refused.code == 1 && refused.err.contains(stale), "{refused:?}");
+    pair.target.ok(&["migrate", "revert", "--exclude", stale]);
+
+    // The same applies to a row that green wrote, if the migration starts again after the revert.
+    stop(&pair.green).await;
+    pair.target.ok(&pair.start(&["--follow", "--overwrite"]));
+    pair.target.ok(&["migrate", "switch", "--from", &pair.from]);
+    import(&pair.target, 7..8);
+    pair.target.ok(&["migrate", "revert"]);
+    stop(&pair.green).await;
+    pair.source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
+    pair.target.ok(&pair.start(&["--follow", "--overwrite"]));
+    let refused = pair.target.run(&["migrate", "switch", "--from", &pair.from]);
+    assert!(refused.code == 1 && refused.err.contains(stale), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_reports_unchecked_unique_indexes() {
+    let pair = Pair::new().await;
+    for (cluster, id) in [(&pair.blue, "copied"), (&pair.green, "local")] {
+        let rules = json!({"indexes": [{"name": "n", "fields": ["n"], "unique": true}]});
+        for (path, body) in [(String::new(), rules), (format!("/documents/{id}"), json!({"n": 1}))] {
+            let request = HttpRequest::put(format!("/v1/collections/c{path}"), body.to_string());
+            let request = request.header("content-type", "application/json");
+            pair.admin(cluster).http().send(&request).await.unwrap();
+        }
+    }
+    let start = ["migrate", "start", "--from", &pair.from, "--app", "documents"];
+    pair.target.error(1, "failed", &start);
+    let id = pair.target.json(&["migrate", "show"])["id"].to_string();
+    assert_mentions(&pair.target.run(&["migrate", "stop", &id]).err, &["warning", "unique"]);
+    // The next run checks the indexes again.
+    pair.target.error(1, "failed", &start);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn old_cluster_installs_transform_for_reverse_map() {
     let pair = Pair::new().await;
     let map = "resources={document: (.document | .kind |= ascii_upcase)}";

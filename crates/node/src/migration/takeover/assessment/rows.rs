@@ -19,7 +19,7 @@ pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
         }));
         if let Some(replication) = replication {
             findings.extend(verdict(id, &migration.plan.application, &replication.verdict));
-            findings.extend(target_only(&migration.plan.application, replication));
+            findings.extend(target_only(assessment, migration, replication));
             findings.extend(untraced(migration, replication));
             findings.extend(irreversible(migration, replication));
         }
@@ -71,8 +71,8 @@ fn verdict(id: ChangeId, application: &str, verdict: &ReplicationVerdict) -> Vec
         ReplicationVerdict::Equal { .. } => Vec::new(),
         ReplicationVerdict::Pending => {
             let message = format!(
-                "migration {id} has not verified the rows of {application} yet, possibly because the source is \
-                 recomputing expiry times"
+                "migration {id} has not verified the rows of {application} yet. It must finish scanning, and \
+                 the source must finish recomputing any expiry times"
             );
             vec![Finding::new(
                 "pending_verification",
@@ -133,10 +133,24 @@ fn irreversible(migration: &Migration, replication: &Replication) -> Vec<Finding
         .collect()
 }
 
-fn target_only(application: &str, replication: &Replication) -> Vec<Finding> {
+/// Reports the rows that the source lacks. If this cluster has handed over to the source, the source had its rows too,
+/// and has probably deleted them while no migration was running.
+fn target_only(assessment: Assessment<'_>, migration: &Migration, replication: &Replication) -> Vec<Finding> {
+    let (application, successor) = (
+        &migration.plan.application,
+        assessment.catalog.cluster.service.successor(),
+    );
+    let are_stale = migration.plan.since.is_none() && successor.is_some_and(|fence| fence.to == migration.plan.cluster);
     let tables = replication.targets.iter();
     let tables = tables.map(|(table, target)| (format!("{application}.{table}"), target.target_only.rows));
     let finding = |(name, count): (String, u64)| {
+        if are_stale {
+            let message = format!(
+                "rows of table {name} that remain from when the destination served, and that the source may have \
+                 deleted since, become visible to clients again: {count}"
+            );
+            return Finding::new("stale_rows", FindingStatus::Loss, format!("{name}:stale"), message).with_count(count);
+        }
         let message =
             format!("rows of table {name} that exist only at the destination become visible to clients: {count}");
         Finding::new("target_only_rows", FindingStatus::Warning, name, message).with_count(count)
