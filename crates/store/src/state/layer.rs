@@ -404,6 +404,19 @@ mod tests {
     }
 
     #[test]
+    fn few_new_rows_are_not_merged() {
+        let mut layer = Layer::default();
+        let mut add = |numbers: std::ops::Range<usize>| {
+            numbers.for_each(|number| set(&mut layer, 1, &number.to_le_bytes(), None));
+            assert!(keys(&layer, b"", None).is_sorted());
+            layer.order.read().late.len()
+        };
+        assert_eq!(add(0..STATE_MERGE_RATIO), 0);
+        assert_eq!(add(1000..1001), 1);
+        assert_eq!(add(2000..2002), 0);
+    }
+
+    #[test]
     fn nested_scan_does_not_deadlock() {
         let mut layer = Layer::default();
         set(&mut layer, 1, b"a", None);
