@@ -143,7 +143,7 @@ impl Order {
         let known = self.known();
         // Scans wait for this update, and the apply loop may wait for the scans, so the update must be fast. Many new
         // rows are sorted and merged, which avoids an allocation per row, but copies all positions.
-        if rows.len() - known > known / STATE_MERGE_RATIO {
+        if rows.len() - known > (known / STATE_MERGE_RATIO).max(1) {
             self.early = merge(rows, &self.early, &in_order(rows, self.early.len()));
             self.late.clear();
         } else {
