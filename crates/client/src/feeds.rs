@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 
 use crate::http::{Batches, Http, HttpRequest, Lines, escape, query_string};
 use crate::wire::{
-    ChangeRecord, Code, EventRecord, RECORD_BATCH_MEDIA_TYPE, RecordBatch, RowChange, RowChangesParameters, WatchRecord,
+    ChangeRecord, Code, Consistency, EventRecord, RECORD_BATCH_MEDIA_TYPE, RecordBatch, RowChange,
+    RowChangesParameters, WatchRecord,
 };
 use crate::{Error, limits};
 
@@ -19,6 +20,7 @@ pub struct Events {
     next: Option<u64>,
     follow: bool,
     version: Option<u16>,
+    consistency: Consistency,
     source: Option<Source>,
 }
 
@@ -39,6 +41,7 @@ impl Events {
             next: from,
             follow,
             version: None,
+            consistency: Consistency::Linearizable,
             source: None,
         }
     }
@@ -48,6 +51,14 @@ impl Events {
     #[must_use]
     pub fn in_version(mut self, version: Option<u16>) -> Self {
         self.version = version;
+        self
+    }
+
+    /// Sets the consistency level, which is linearizable by default. A stale read needs no quorum, but can end before
+    /// the latest events. Nodes of release 0.2.0 and earlier reject it.
+    #[must_use]
+    pub fn with_consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
         self
     }
 
@@ -105,10 +116,12 @@ impl Events {
     }
 
     async fn open(&self) -> Result<Source, Error> {
+        let is_stale = self.consistency == Consistency::Stale;
         let query = query_string(&[
             ("from", self.next.map(|from| from.to_string())),
             ("follow", self.follow.then(|| "true".to_owned())),
             ("event_version", self.version.map(|version| version.to_string())),
+            ("consistency", is_stale.then(|| self.consistency.to_string())),
         ]);
         let path = format!("/v1/streams/{}{query}", escape(&self.stream));
         let accept = format!("{RECORD_BATCH_MEDIA_TYPE}, application/x-ndjson;q=0.5");

@@ -36,6 +36,8 @@ pub struct EdgeOptions {
     pub linked: Vec<(String, Version)>,
     /// The application that implements collections of documents. Without it, there are no collections.
     pub documents: Option<Documents>,
+    /// Read access to records and consumer groups. Without it, the HTTP API serves no pages of records.
+    pub topics: Option<Arc<dyn Topics>>,
     /// The binary's version, which is reported in the client protocol's handshake.
     pub binary: String,
     /// The fuel meter for a new version whose plan does not specify one.
@@ -57,6 +59,7 @@ impl Default for EdgeOptions {
             program_check: None,
             linked: Vec::new(),
             documents: None,
+            topics: None,
             binary: String::new(),
             meter: MeterNumber(1),
             observe: ObserveOptions::default(),
@@ -135,6 +138,7 @@ impl Edge {
                 .map(|(name, version)| status::show_linked(name, *version))
                 .collect(),
             documents: options.documents,
+            topics: options.topics,
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),
             draining: server.draining.clone(),

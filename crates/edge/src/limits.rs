@@ -96,6 +96,10 @@ pub const MODULE_TIME_FACTOR: u32 = 4;
 pub const SCAN_ROWS_DEFAULT: usize = 100;
 /// The number of bytes of events in one read from a stream.
 pub const EVENT_PAGE_BYTES: usize = 256 << 10;
+/// The maximum number of records in a page of a topic or stream.
+pub const PAGE_RECORDS_MAX: usize = 1000;
+/// The maximum size of the keys, values and headers in a page of records. A page with one record may exceed it.
+pub const RECORD_PAGE_BYTES_MAX: usize = 1 << 20;
 /// The approximate number of bytes of record batches that are read and sent at a time.
 pub const EVENT_BATCHES_BYTES: usize = 512 << 10;
 /// The maximum size of unwritten replies on a binary protocol connection. At the limit, the connection is not read.

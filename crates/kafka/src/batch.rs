@@ -111,25 +111,9 @@ impl Batch {
     /// Fails if a record is malformed, or if there are too many records and headers.
     pub fn records(&self) -> Result<Vec<(Offset, Record)>, KafkaError> {
         let (mut records, mut elements) = (Vec::new(), 0);
-        let shared = |bytes| self.decompressed.slice_ref(bytes);
         let read = self.each(|record| {
             elements += 1 + record.headers.len();
-            (elements <= ELEMENTS_MAX).then_some(())?;
-            let (offset, time) = self.offset_and_time(&record);
-            let headers = record
-                .headers
-                .map(|(name, value)| (shared(name), value.map(shared)))
-                .collect();
-            records.push((
-                offset,
-                Record {
-                    time,
-                    key: record.key.map(shared),
-                    value: record.value.map(shared),
-                    headers,
-                },
-            ));
-            Some(())
+            (elements <= ELEMENTS_MAX).then(|| records.push(self.decode(record)))
         });
         if elements <= ELEMENTS_MAX {
             read.map(|()| records)
@@ -137,6 +121,30 @@ impl Batch {
             Err(Code::MESSAGE_TOO_LARGE
                 .with_reason(format!("the batch has more than {ELEMENTS_MAX} records and headers")))
         }
+    }
+
+    /// Decodes the records from offset `from` on, one at a time, until `visit` returns `false`. Unlike
+    /// [`Batch::records`], this does not limit the number of records.
+    ///
+    /// # Errors
+    /// Fails if a record is malformed, or if a single record has too many headers.
+    pub fn scan(&self, from: Offset, mut visit: impl FnMut(Offset, Record) -> bool) -> Result<(), KafkaError> {
+        let mut rest = &self.decompressed[..];
+        for _ in 0..self.count() {
+            let record = record_batch::Record::take(&mut rest).map_err(|_| damaged())?;
+            let (offset, _) = self.offset_and_time(&record);
+            if offset < from {
+                continue;
+            }
+            if record.headers.len() > ELEMENTS_MAX {
+                let reason = format!("the record at offset {offset} has more than {ELEMENTS_MAX} headers");
+                return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
+            }
+            if !visit(offset, self.decode(record).1) {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the bytes to store, with the maximum timestamp set to `latest` because some producers omit it. If
@@ -168,6 +176,20 @@ impl Batch {
             _ => self.header.max_timestamp,
         };
         time.try_into().ok().map(TimeMs)
+    }
+
+    /// Converts a record of this batch to one that shares the batch's buffer.
+    fn decode(&self, record: record_batch::Record<'_>) -> (Offset, Record) {
+        let shared = |bytes| self.decompressed.slice_ref(bytes);
+        let (offset, time) = self.offset_and_time(&record);
+        let headers = record.headers.map(|(name, value)| (shared(name), value.map(shared)));
+        let decoded = Record {
+            time,
+            key: record.key.map(shared),
+            value: record.value.map(shared),
+            headers: headers.collect(),
+        };
+        (offset, decoded)
     }
 
     fn offset_and_time(&self, record: &record_batch::Record<'_>) -> (Offset, TimeMs) {

@@ -4,7 +4,7 @@
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Consistency, Problem};
-use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send, Vouch};
+use machine::Right::{Administer, Change, Consume, Create, Follow, Manage, Operate, Query, Read, See, Send, Vouch};
 use utoipa::OpenApi;
 
 use super::openapi::{self, docs, errors};
@@ -13,7 +13,7 @@ use crate::cluster::{copies, entries, health, level, metrics, settings, snapshot
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
-use crate::kafka::{producer_ids, redirect, topic_routes};
+use crate::kafka::{group_routes, producer_ids, redirect, topic_routes};
 use crate::migration::export;
 use crate::migration::handover::{lineage, reports, take_back};
 use crate::migration::topics as topic_migrations;
@@ -26,7 +26,7 @@ use crate::security::route_permission::RoutePermission::{
 use crate::security::route_permission::RouteTable;
 use crate::security::{access, authenticate, authorize, origin_check, roles, tls, tokens};
 use crate::service::Api;
-use crate::streams::consumers;
+use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
 use crate::{apps, blobs, documents, members, streams, tables};
@@ -113,6 +113,7 @@ routes! {
     get "/v1/entries/skipped" => entries::skipped, To(See);
     get "/v1/errors" => errors::list, Public;
     get "/v1/errors/{code}" => errors::show, Public;
+    get "/v1/groups" => group_routes::list, To(See);
     get "/v1/handover" => handover::show, To(See);
     post "/v1/handover" => handover::step, To(Operate);
     get "/v1/handover/brokers" => redirect::brokers, To(See);
@@ -163,6 +164,7 @@ routes! {
     put "/v1/streams/{stream}/consumers/{name}" => consumers::commit, Within(Consume, "{stream}", "{name}");
     delete "/v1/streams/{stream}/consumers/{name}" => consumers::remove, Within(Consume, "{stream}", "{name}");
     put "/v1/streams/{stream}/consumers/{name}/event-version" => consumers::pin, Within(Consume, "{stream}", "{name}");
+    get "/v1/streams/{stream}/records" => records::of_stream, Events;
     post "/v1/streams/{stream}/trim" => streams::trim, Audited(&To(Operate), Operation::TrimStream);
     get "/v1/takeovers" => takeovers::list, To(See);
     post "/v1/takeovers" => takeovers::plan, To(Administer);
@@ -180,6 +182,7 @@ routes! {
     post "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");
     patch "/v1/topics/{topic}" => topic_routes::alter, With(Manage, "{topic}");
     delete "/v1/topics/{topic}" => topic_routes::delete, With(Manage, "{topic}");
+    get "/v1/topics/{topic}/partitions/{partition}/records" => records::of_topic, With(Follow, "{topic}");
     get "/v1/traces" => metrics::traces, To(See);
     post "/v1/verify" => snapshots::verify, To(Operate);
     get "/v1/watch" => watch::watch, To(See);

@@ -216,7 +216,7 @@ impl Broker {
     }
 
     /// Reads record batches, starting with the batch that contains `from`.
-    pub(super) async fn batches(
+    async fn batches(
         &self,
         source: Source<'_>,
         stream: String,
@@ -244,10 +244,16 @@ impl Broker {
                 let fit = records.partition_point(|(offset, _)| offset.0 - records[0].0.0 <= i32::MAX as u64);
                 Ok(batch::encode(&records[..fit], None))
             }
-            Err(ReadError::EventsTrimmed { .. }) => Err(Code::OFFSET_OUT_OF_RANGE.into()),
-            Err(ReadError::EventVersionUnserved { .. }) => Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT.into()),
-            Err(_) => Err(Code::KAFKA_STORAGE_ERROR.into()),
+            Err(error) => Err(read_error_code(&error).into()),
         }
+    }
+}
+
+pub(super) fn read_error_code(error: &ReadError) -> Code {
+    match error {
+        ReadError::EventsTrimmed { .. } => Code::OFFSET_OUT_OF_RANGE,
+        ReadError::EventVersionUnserved { .. } => Code::UNSUPPORTED_FOR_MESSAGE_FORMAT,
+        _ => Code::KAFKA_STORAGE_ERROR,
     }
 }
 

@@ -11,6 +11,7 @@ mod connection;
 mod coordinator;
 mod fetch;
 mod fetch_session;
+pub(crate) mod group_routes;
 mod groups;
 mod membership;
 mod metadata;

@@ -1,26 +1,21 @@
 //! ListOffsets and OffsetForLeaderEpoch: offset lookups in a partition.
 
-use std::ops::ControlFlow;
-
-use bytes::Bytes;
 use environment::Instant;
-use kafka::batch::Batch;
-use kafka::compression::Budget;
 use kafka::messages::{
     EpochEnd, ListOffsets, ListOffsetsResponse, ListedOffset, OffsetForLeaderEpoch, OffsetForLeaderEpochResponse,
     OffsetQuery,
 };
-use machine::kafka::{Code, KafkaError, Source};
+use machine::kafka::{Code, KafkaError};
 use machine::{Catalog, Offset, TimeMs};
 
 use super::connection::{Connection, find};
+use super::fetch::read_error_code;
 use super::{Broker, add, flat, map_partitions};
+use crate::streams::partition::{PartitionError, PartitionReader};
 
 /// Special timestamp values.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// The read size when searching for a timestamp, in bytes.
-const SEARCH_BYTES: usize = 64 << 10;
 
 impl Connection {
     pub(super) async fn list_offsets(&self, request: ListOffsets) -> ListOffsetsResponse {
@@ -58,7 +53,7 @@ impl Connection {
                 self.require(&source.read_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
                 let found = self
                     .broker
-                    .first_since(source, &stream, TimeMs(time_ms as u64), deadline)
+                    .first_since(&stream, TimeMs(time_ms as u64), deadline)
                     .await?;
                 Ok(found.map_or((-1, -1), |(offset, time)| (offset.0 as i64, time.0 as i64)))
             }
@@ -90,48 +85,21 @@ impl Connection {
 impl Broker {
     async fn first_since(
         &self,
-        source: Source<'_>,
         stream: &str,
         since: TimeMs,
         deadline: Instant,
     ) -> Result<Option<(Offset, TimeMs)>, KafkaError> {
-        let (mut from, end) = (self.topics.near(stream, since), self.topics.extent(stream).end);
-        while from < end {
-            if self.environment.clock.now() > deadline {
-                return Err(Code::REQUEST_TIMED_OUT.into());
-            }
-            let batches = self.batches(source, stream.to_owned(), from, SEARCH_BYTES).await?;
-            if batches.is_empty() {
-                break;
-            }
-            let mut time_left = deadline - self.environment.clock.now();
-            let searching = self.workers.run_within(&mut time_left, move |is_expired| {
-                search(batches, from, since, Budget::for_stored(is_expired))
-            });
-            match searching.await? {
-                ControlFlow::Break(found) => return Ok(Some(found)),
-                ControlFlow::Continue(next) => from = next,
-            }
-        }
-        Ok(None)
+        let reader = PartitionReader {
+            environment: &self.environment,
+            topics: &*self.topics,
+            workers: &self.workers,
+            stream,
+            deadline,
+        };
+        reader.first_since(since).await.map_err(|error| match error {
+            PartitionError::Read(error) => read_error_code(&error).into(),
+            PartitionError::Batch(error) => error,
+            PartitionError::TimedOut => Code::REQUEST_TIMED_OUT.into(),
+        })
     }
-}
-
-/// Returns the offset and timestamp of the first record at or after offset `from` that is not older than `since`. If
-/// there is none, returns the offset at which to continue the search.
-fn search(
-    mut batches: Bytes,
-    mut from: Offset,
-    since: TimeMs,
-    budget: Budget<'_>,
-) -> Result<ControlFlow<(Offset, TimeMs), Offset>, KafkaError> {
-    while !batches.is_empty() {
-        for (offset, time) in Batch::take_within(&mut batches, budget)?.times()? {
-            if offset >= from && time >= since {
-                return Ok(ControlFlow::Break((offset, time)));
-            }
-            from = from.max(Offset(offset.0 + 1));
-        }
-    }
-    Ok(ControlFlow::Continue(from))
 }

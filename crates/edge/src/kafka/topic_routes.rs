@@ -16,7 +16,7 @@ use crate::service::{Api, Written};
 
 /// List plain topics
 ///
-/// Their records are written and read with the Kafka protocol.
+/// Their records are written with the Kafka protocol, and can be read with it or over HTTP.
 #[utoipa::path(
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
     responses((status = 200, description = "The topics, sorted by name.", body = TopicList), CatalogProblems),

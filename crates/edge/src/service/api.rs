@@ -13,7 +13,7 @@ use environment::channel::{Semaphore, oneshot};
 use environment::{Environment, timeout};
 use machine::{
     Action, Body, Catalog, Cluster, DOCUMENTS, Decision, Index, MeterNumber, Pending, ReadError, ReadResponse,
-    RegisterNode, Requester, SubmitError, TimeMs,
+    RegisterNode, Requester, SubmitError, TimeMs, Topics,
 };
 
 use super::body::BodyOptions;
@@ -53,6 +53,7 @@ impl FromRequestParts<Api> for Api {
 pub(crate) struct ApiState {
     pub(crate) environment: Environment,
     pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) topics: Option<Arc<dyn Topics>>,
     pub(crate) router: Arc<Router>,
     pub(crate) limits: Limits,
     pub(crate) module_check: Option<ModuleCheck>,

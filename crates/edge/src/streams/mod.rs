@@ -2,6 +2,8 @@
 
 pub(crate) mod consumers;
 pub(crate) mod events;
+pub(crate) mod partition;
+pub(crate) mod records;
 mod service;
 
 use axum::Json;
@@ -23,8 +25,17 @@ use crate::service::{Api, Written};
 use events::Span;
 
 impl Parameters for EventsParameters {
-    const NAMES: &'static [&'static str] = &["from", "consumer", "limit", "follow", "event_version"];
+    const NAMES: &'static [&'static str] = &["from", "consumer", "limit", "follow", "event_version", "consistency"];
     const NUMBERS: &'static [&'static str] = &["from", "limit"];
+}
+
+/// The `consistency` parameter of a stream read. The released type [`EventsParameters`] has the other parameters.
+#[derive(serde::Deserialize)]
+#[serde(transparent)]
+pub(super) struct EventsConsistency(ConsistencyParameter);
+
+impl Parameters for EventsConsistency {
+    const NAMES: &'static [&'static str] = EventsParameters::NAMES;
 }
 
 /// List streams
@@ -56,7 +67,7 @@ pub(super) async fn list(
     }))
 }
 
-problems!(ReadProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::EventsTrimmed, Code::OffsetPastEnd, Code::EventVersionUnserved, Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(ReadProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::EventsTrimmed, Code::OffsetPastEnd, Code::EventVersionUnserved, Code::ReadUnconfirmed, Code::Unavailable, Code::Timeout]);
 problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
 
 /// Read or follow a stream
@@ -71,10 +82,14 @@ problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
 /// Events that were emitted in a version later than `event_version`, or than the version that the consumer is pinned
 /// to, are downcast by the programs in the application's manifest. Downcasting requires JSON, because record batches
 /// are sent as stored.
+///
+/// Without `follow`, the read is linearizable unless `consistency` is `stale`. With `follow`, it needs no quorum: the
+/// node sends each event when it has applied it.
 #[utoipa::path(
     get, path = "/v1/streams/{stream}", tag = "streams", operation_id = "read_stream",
     params(
         EventsParameters,
+        ConsistencyParameter,
         ("Last-Event-ID" = Option<u64>, Header, description = "The offset of the last event that the client received."),
     ),
     responses(
@@ -90,8 +105,14 @@ pub(super) async fn read(
     api: Api,
     UrlPath(stream): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<EventsParameters>,
+    UrlQuery(EventsConsistency(wanted)): UrlQuery<EventsConsistency>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
+    // A follower eventually receives every event, so it must wait only if this node does not know the stream yet.
+    if !parameters.follow || !api.cluster.streams().contains_key(&stream) {
+        api.read_barrier(crate::http::consistency(wanted.consistency)).await?;
+    }
+    service::reject_topic(&api, &stream)?;
     // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
     // body.
     let version = service::event_version(&api, &stream, &parameters).await?;

@@ -7,6 +7,19 @@ use super::events::ends_before;
 use crate::codes::ApiError;
 use crate::service::Api;
 
+/// Fails if `name` is a plain topic and not a stream, with an error that says how to read the topic.
+pub(super) fn reject_topic(api: &Api, name: &str) -> Result<(), ApiError> {
+    let catalog = api.cluster.catalog();
+    if catalog.topics.contains_key(name) && !catalog.has_stream(name) {
+        let detail = format!(
+            "{name} is a plain topic, not a stream: read one of its partitions with `seachange tail {name} --partition \
+             0` or `GET /v1/topics/{name}/partitions/0/records`"
+        );
+        return Err(ApiError::new(Code::UnknownStream, detail));
+    }
+    Ok(())
+}
+
 /// Returns the event version that the reader requested, or that its consumer is pinned to.
 pub(super) async fn event_version(
     api: &Api,

@@ -123,7 +123,10 @@ async fn offset_past_end_fails_unless_node_lags() {
         });
     };
     lags(1);
-    assert_eq!(served.http.get(&beyond).await.text(), "");
+    assert_eq!(served.http.get(&beyond).await.problem().1, "offset_past_end");
+    lags(1);
+    let stale = format!("{beyond}&consistency=stale");
+    assert_eq!(served.http.get(&stale).await.text(), "");
     lags(usize::from(u16::MAX));
     let follow = format!("{beyond}&follow=true");
     let mut open = served.http.open("GET", &follow, &[], b"").await;
@@ -140,6 +143,32 @@ async fn offset_past_end_fails_unless_node_lags() {
             line, "",
             "the response should end once the offset is confirmed to be past the end"
         );
+    }
+}
+
+#[tokio::test]
+async fn reads_are_linearizable_by_default() {
+    let served = serve(Fake::leading()).await;
+    served.fake.emit("ledger.transfers", b"0");
+    let cannot_catch_up = || {
+        let stopping = Err(ReadError::Unavailable("the node is stopping".into()));
+        served.fake.change_with(|state| state.confirmations = [stopping].into());
+    };
+    for path in [
+        STREAM,
+        "/v1/streams/ledger.new?follow=true",
+        "/v1/streams/ledger.new/records",
+        "/v1/topics/new/partitions/0/records",
+        "/v1/groups",
+    ] {
+        cannot_catch_up();
+        let response = served.http.get(path).await;
+        assert_eq!(response.problem(), (503, "unavailable".into()), "{path}");
+    }
+    cannot_catch_up();
+    for query in ["consistency=stale", "follow=true&limit=1"] {
+        let response = served.http.get(&format!("{STREAM}?{query}")).await;
+        assert_eq!(offsets(&response.text()), [0], "{query}");
     }
 }
 

@@ -11,7 +11,10 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Running Seachange", &["serve", "gateway", "demo", "bench"]),
     ("Applications and upgrades", &["app", "change"]),
     ("Reading and writing data", &["send", "get", "scan", "query", "watch"]),
-    ("Streams and Kafka topics", &["tail", "stream", "consumer", "topic"]),
+    (
+        "Streams and Kafka topics",
+        &["tail", "stream", "consumer", "topic", "group"],
+    ),
     (
         "Cluster administration",
         &["status", "doctor", "members", "settings", "roll", "level", "migrate"],

@@ -33,7 +33,7 @@ use crate::cli::style::ColorWhen;
 use apps::change;
 use cluster::{doctor, level, settings, status};
 use data::{query, send};
-use kafka::topic;
+use kafka::{group, topic};
 use members::{recover, roll};
 use security::{access, audit, cert, role, tls, token};
 use storage::{backup, entry, rebuild, replay, restore, verify};
@@ -104,7 +104,7 @@ pub enum Command {
     Query(query::Arguments),
     /// Follow a table: print its rows, and then every change
     Watch(watch::Arguments),
-    /// Read the events of a stream
+    /// Read the events of a stream, or the records of a topic's partition
     Tail(tail::Arguments),
     /// Back up a running cluster as of one log index
     Backup(backup::Arguments),
@@ -128,6 +128,9 @@ pub enum Command {
     /// Create, list, change and delete Kafka topics
     #[command(subcommand, after_help = "Example:\n  seachange topic list")]
     Topic(topic::Command),
+    /// Show Kafka consumer groups, with their members and lag
+    #[command(subcommand, after_help = "Example:\n  seachange group list")]
+    Group(group::Command),
     /// Show the named consumers of streams, and change their offsets
     #[command(subcommand, after_help = "Example:\n  seachange consumer list")]
     Consumer(consumer::Command),
@@ -234,6 +237,7 @@ impl Arguments {
             Command::Access(command) => command.run(environment).await,
             Command::Role(command) => command.run(environment).await,
             Command::Topic(command) => command.run(environment).await,
+            Command::Group(command) => command.run(environment).await,
             Command::Token(command) => command.run(environment).await,
             Command::Audit(arguments) => arguments.run(environment).await,
             Command::Gateway(arguments) => arguments.run(&self.credentials, environment).await,

@@ -199,6 +199,7 @@ pub async fn assemble(
         program_check: Some(program_check),
         linked,
         documents: documents::for_edge(),
+        topics: Some(node.topics()),
         binary: env!("CARGO_PKG_VERSION").to_owned(),
         meter,
         auth: auth_options(config, &environment, &tls)?,

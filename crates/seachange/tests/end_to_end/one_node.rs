@@ -91,6 +91,9 @@ async fn application_is_installed_upgraded_and_reverted() {
     );
 
     let events = line.ok(&["tail", "ledger.transfers", "--json"]);
+    let since = |time| line.ok(&["tail", "ledger.transfers", "--json", "--stale", "--since", time]);
+    assert_eq!(since("2001-01-01T00:00:00Z"), events);
+    assert_eq!(since("9001-01-01T00:00:00Z"), "");
     let fees: Vec<Value> = events
         .lines()
         .map(|line| json_of(line)["value"]["fee"].clone())

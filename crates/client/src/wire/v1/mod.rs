@@ -15,6 +15,7 @@ mod dry_run;
 mod entry;
 mod error;
 mod event;
+mod group;
 mod health;
 mod import;
 mod internal_commands;
@@ -27,6 +28,7 @@ mod migration;
 mod migration_details;
 mod migration_request;
 mod nested;
+mod record;
 pub(crate) mod record_batch;
 mod rehearsal;
 mod row;
@@ -79,6 +81,7 @@ pub use dry_run::{Check, DryRun, Forecast, StepAhead, Verdict};
 pub use entry::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 pub use error::{ErrorInfo, ErrorList};
 pub use event::{EventRecord, EventsParameters};
+pub use group::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
 pub use health::{
     ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
     NodeProblem, Readiness,
@@ -105,6 +108,7 @@ pub use migration_details::{
     MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
 };
 pub use migration_request::{ExtendedMigrationRequest, MigrationRequest};
+pub use record::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
 pub use row::{

@@ -1,3 +1,5 @@
-//! Commands for Kafka topics.
+//! Commands for Kafka topics and consumer groups.
 
+pub mod group;
+pub mod records;
 pub mod topic;

@@ -24,6 +24,9 @@ pub struct Arguments {
     /// Keep printing new records as they arrive
     #[arg(long)]
     pub follow: bool,
+    /// Read the contacted node's copy of the log, which may be out of date, without confirming with the leader
+    #[arg(long, conflicts_with = "refused")]
+    pub stale: bool,
     /// List the clients that the nodes rejected themselves, with counts
     #[arg(long, conflicts_with = "follow")]
     pub refused: bool,
@@ -71,6 +74,9 @@ impl Arguments {
             return self.cluster.print(&refused, table(refused.iter()));
         }
         let mut events = admin.events_from_start(AUDIT_STREAM, self.follow);
+        if self.stale {
+            events = events.with_consistency(client::wire::Consistency::Stale);
+        }
         let mut names = MemberNames::default();
         while let Some(event) = events.next().await? {
             let mut record: AuditRecord = serde_json::from_slice(&event.value)?;

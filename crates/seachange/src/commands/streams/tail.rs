@@ -1,7 +1,9 @@
-//! `seachange tail`: prints the events of a stream.
+//! `seachange tail`: prints the events of a stream, or the records of a topic's partition.
 
-use client::Events;
-use client::wire::EventRecord;
+use std::time::UNIX_EPOCH;
+
+use client::wire::{Consistency, EventRecord, RecordsParameters};
+use client::{Admin, Events};
 use environment::{Environment, timeout};
 use futures::{FutureExt, select_biased};
 
@@ -9,16 +11,26 @@ use super::bookmark::Bookmark;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::interrupt::{interrupted, unless_interrupted};
 use crate::cli::output;
+use crate::commands::kafka::records::PartitionTail;
 
 /// Flags of `tail`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub struct Arguments {
-    /// Stream name, such as ledger.transfers
+    /// Stream name, such as ledger.transfers, or with --partition the name of a plain topic
     pub stream: String,
+    /// Read this partition of a plain topic
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["consumer", "event_version"])]
+    pub partition: Option<u32>,
     /// Offset to start at [default: the consumer's position, or else the oldest retained event]
     #[arg(long, value_name = "OFFSET", conflicts_with = "consumer")]
     pub from: Option<u64>,
+    /// Start at the first event whose timestamp is at or after this UTC time, such as 2026-12-23T13:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time_ms, conflicts_with_all = ["from", "consumer"])]
+    pub since: Option<u64>,
+    /// Read the contacted node's local state, which may be out of date, without confirming with the leader
+    #[arg(long, conflicts_with = "consumer")]
+    pub stale: bool,
     /// Maximum number of events to print
     #[arg(long)]
     pub limit: Option<u64>,
@@ -42,11 +54,20 @@ const AFTER_HELP: &str = "\
 Examples:
   seachange tail ledger.transfers --from 0 --limit 10
   seachange tail ledger.transfers --follow --consumer audit
+  seachange tail ledger.transfers --since 2026-12-23T13:00:00Z
+  seachange tail orders --partition 0 --follow
 
 With --consumer, each event is printed at least once. The position is committed after events have been printed and flushed:
 every 1,000 events or every second, at the end, and on Ctrl-C. If tail is killed, it repeats the last few events when it
 resumes. If its output is closed, as by `head`, it commits nothing further; use --limit instead. To commit an event only
 after processing it, read with --commit none and run `seachange consumer commit` yourself.";
+
+fn parse_time_ms(text: &str) -> Result<u64, &'static str> {
+    let time = humantime::parse_rfc3339_weak(text).ok();
+    let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    let ms = since.and_then(|since| u64::try_from(since.as_millis()).ok());
+    ms.ok_or("expected a UTC time such as 2026-12-23T13:00:00Z")
+}
 
 /// When to commit a consumer's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -64,21 +85,54 @@ impl Arguments {
     /// The stream does not exist, the cluster did not respond, or another client moved the consumer.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
+        if let Some(partition) = self.partition {
+            let tail = PartitionTail {
+                topic: &self.stream,
+                partition,
+                start: self.start(),
+                limit: self.limit,
+                follow: self.follow,
+                is_json: self.cluster.json,
+            };
+            return tail.run(&environment, &admin).await;
+        }
         let bookmark = match &self.consumer {
             Some(name) => Some(Bookmark::open(&environment, &admin, &self.stream, name).await?),
             None => None,
         };
-        let from = self.from.or(bookmark.as_ref().and_then(Bookmark::committed_offset));
+        let from = self.first_offset(&admin).await?;
+        let from = from.or(bookmark.as_ref().and_then(Bookmark::committed_offset));
         let events = match from {
             Some(from) => admin.events(&self.stream, from, self.follow),
             None => admin.events_from_start(&self.stream, self.follow),
         };
         let pin = bookmark.as_ref().and_then(Bookmark::event_version);
-        let events = events.in_version(self.event_version.or(pin));
+        let events = events
+            .in_version(self.event_version.or(pin))
+            .with_consistency(self.start().consistency);
         match bookmark.filter(|_| self.commit == Commit::Auto) {
             Some(bookmark) => self.print_and_commit(&environment, events, bookmark).await,
             None => self.print(events).await,
         }
+    }
+
+    fn start(&self) -> RecordsParameters {
+        let mut start = RecordsParameters::default();
+        (start.from, start.since_ms) = (self.from, self.since);
+        if self.stale {
+            start.consistency = Consistency::Stale;
+        }
+        start
+    }
+
+    /// Returns the offset in the stream that `--from` or `--since` selects.
+    async fn first_offset(&self, admin: &Admin) -> anyhow::Result<Option<u64>> {
+        if self.since.is_none() {
+            return Ok(self.from);
+        }
+        let mut start = self.start();
+        start.limit = Some(1);
+        Ok(Some(admin.stream_records(&self.stream, &start).await?.from))
     }
 
     async fn print(&self, mut events: Events) -> anyhow::Result<()> {

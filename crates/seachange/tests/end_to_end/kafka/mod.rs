@@ -1,6 +1,7 @@
 //! Tests of individual Kafka protocol requests. Tests with real clients are in `testing/kafka`.
 
 mod bad_input;
+mod http;
 mod migration;
 mod permissions;
 mod records;

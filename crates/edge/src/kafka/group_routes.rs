@@ -1,0 +1,141 @@
+//! `GET /v1/groups`: consumer groups with their members, offsets and lag.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use client::wire::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
+use kafka::messages::ByTopic;
+use kafka::{Reader, Wire};
+use machine::kafka::{Group, Member, Phase};
+use machine::{Catalog, StreamStatus};
+
+use crate::codes::ApiError;
+use crate::http::consistency;
+use crate::http::error_sets::BarrierProblems;
+use crate::http::extract::{Parameters, UrlQuery};
+use crate::service::Api;
+use crate::streams::consumers;
+
+impl Parameters for GroupsParameters {
+    const NAMES: &'static [&'static str] = &["name", "topic", "consistency"];
+}
+
+/// List consumer groups
+///
+/// Returns each Kafka consumer group with its members, and with its committed offset and lag in each partition. As in
+/// the Kafka protocol, named consumers appear as groups without members. The metadata of commits is not included.
+#[utoipa::path(
+    get, path = "/v1/groups", tag = "streams", operation_id = "list_groups",
+    params(GroupsParameters),
+    responses((status = 200, description = "The groups, ordered by name.", body = GroupList), BarrierProblems),
+)]
+pub(crate) async fn list(
+    api: Api,
+    UrlQuery(parameters): UrlQuery<GroupsParameters>,
+) -> Result<Json<GroupList>, ApiError> {
+    let mut list = GroupList::default();
+    list.index = api.read_barrier(consistency(parameters.consistency)).await?.0;
+    let is_wanted = |name: &str| parameters.name.as_ref().is_none_or(|wanted| wanted == name);
+    let groups = api.topics.as_ref().map(|topics| topics.state().1.groups);
+    let groups = groups.unwrap_or_default();
+    // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
+    let consumers = api.cluster.consumers();
+    let (catalog, streams) = (api.cluster.catalog(), api.cluster.streams());
+
+    // The partitions of each group, by stream.
+    let mut positions: BTreeMap<String, BTreeMap<String, GroupPartition>> = BTreeMap::new();
+    for (stream, name, consumer) in consumers.iter().filter(|(_, name, _)| is_wanted(name)) {
+        let status = streams.get(stream).copied().unwrap_or_default();
+        let mut partition = partition(&catalog, stream, status);
+        partition.offset = Some(consumer.offset.0);
+        partition.lag = Some(consumers::lag(consumer, status));
+        partition.missed = status.start.0.saturating_sub(consumer.offset.0);
+        partition.committed_ms = Some(consumer.committed.0);
+        let partitions = positions.entry(name.to_owned()).or_default();
+        partitions.insert(stream.to_owned(), partition);
+    }
+    for (name, group) in groups.iter().filter(|(name, _)| is_wanted(name)) {
+        add_assignments(positions.entry(name.clone()).or_default(), group, &catalog, &streams);
+    }
+
+    let records = positions.into_iter().map(|(name, partitions)| {
+        let group = groups.get(&name).map(|group| &**group);
+        record(name, group, partitions.into_values().collect())
+    });
+    let reads = |group: &GroupRecord, topic: &str| group.partitions.iter().any(|partition| partition.topic == topic);
+    list.groups = records
+        .filter(|group| parameters.topic.as_deref().is_none_or(|topic| reads(group, topic)))
+        .collect();
+    Ok(Json(list))
+}
+
+/// Records the member to which each partition is assigned, and adds the partitions that have no committed offset.
+fn add_assignments(
+    partitions: &mut BTreeMap<String, GroupPartition>,
+    group: &Group,
+    catalog: &Catalog,
+    streams: &BTreeMap<String, StreamStatus>,
+) {
+    // Other protocols, such as that of Kafka Connect, do not assign partitions.
+    if group.protocol_type != "consumer" {
+        return;
+    }
+    for (id, member) in &group.members {
+        for stream in assigned_streams(member, catalog) {
+            let status = streams.get(&stream).copied().unwrap_or_default();
+            let uncommitted = |stream: &String| partition(catalog, stream, status);
+            partitions.entry(stream).or_insert_with_key(uncommitted).member = Some(id.clone());
+        }
+    }
+}
+
+/// Decodes a member's assignment. A client wrote it, so it may be malformed or name partitions that do not exist.
+fn assigned_streams(member: &Member, catalog: &Catalog) -> Vec<String> {
+    let assignment = <(i16, ByTopic<u32>)>::read(&mut Reader::new(member.assignment.clone()), 0);
+    let (_version, topics) = assignment.unwrap_or_default();
+    let streams = topics.iter().flat_map(|(topic, partitions)| {
+        let source = catalog.source(topic);
+        partitions.iter().filter_map(move |number| source?.stream(*number))
+    });
+    streams.collect()
+}
+
+fn partition(catalog: &Catalog, stream: &str, status: StreamStatus) -> GroupPartition {
+    let plain = catalog.partition_of(stream);
+    let (topic, number) = plain.map_or((stream, 0), |(topic, number)| (&topic.name, number));
+    let mut partition = GroupPartition::default();
+    (partition.topic, partition.partition) = (topic.to_owned(), number);
+    (partition.start, partition.end) = (status.start.0, status.end.0);
+    stream.clone_into(&mut partition.stream);
+    partition
+}
+
+fn record(name: String, group: Option<&Group>, mut partitions: Vec<GroupPartition>) -> GroupRecord {
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let mut record = GroupRecord::default();
+    let lags = partitions.iter().filter_map(|partition| partition.lag);
+    record.lag = lags.fold(0, u64::saturating_add);
+    (record.name, record.partitions) = (name, partitions);
+    if let Some(group) = group {
+        record.state = Some(match group.phase {
+            Phase::Empty => GroupState::Empty,
+            Phase::Gathering | Phase::Joining => GroupState::PreparingRebalance,
+            Phase::Assigning => GroupState::CompletingRebalance,
+            Phase::Stable => GroupState::Stable,
+        });
+        record.protocol_type.clone_from(&group.protocol_type);
+        record.protocol.clone_from(&group.protocol);
+        record.generation = group.generation;
+        record.members = group.members.iter().map(|(id, one)| member(id, one)).collect();
+    }
+    record
+}
+
+fn member(id: &str, member: &Member) -> GroupMember {
+    let mut record = GroupMember::default();
+    id.clone_into(&mut record.id);
+    record.instance_id.clone_from(&member.instance);
+    record.client_id.clone_from(&member.client);
+    record.host.clone_from(&member.host);
+    record
+}
