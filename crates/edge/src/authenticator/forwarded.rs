@@ -9,6 +9,7 @@ use machine::{Action, Caller, Feature, Node, Requester, Right};
 use super::{AuthenticatedClient, Authenticator, TransportInfo, TransportSecurity, bearer};
 use crate::codes::ApiError;
 use crate::principal::decode_principal;
+use crate::telemetry::SignInFailure;
 
 impl Authenticator {
     /// Returns the caller that `header` names, if the connection has a member's certificate.
@@ -132,6 +133,7 @@ impl TransportSecurity {
     }
 
     fn reject_relayed(&self, transport: &TransportInfo, reason: &str, remedy: &str) -> ApiError {
+        self.count_failure(SignInFailure::UntrustedRelay);
         self.record_rejected_connection(transport.peer, reason);
         let detail =
             format!("{reason}. The request had no effect. {remedy}, connect to the cluster directly, or use a token");

@@ -22,6 +22,7 @@ use machine::{
 
 use crate::codes::ApiError;
 use crate::principal::encode_principal;
+use crate::telemetry::SignInFailure;
 pub(crate) use quotas::{QuotaPermit, Quotas};
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 use transport::invalid_credentials;
@@ -59,7 +60,23 @@ pub(crate) struct Authenticator {
 }
 
 /// The reason that credentials were rejected. It is logged, but never sent to the client.
-type Cause = String;
+pub(crate) struct Cause {
+    reason: SignInFailure,
+    detail: String,
+}
+
+impl Cause {
+    fn new(reason: SignInFailure, detail: impl Into<String>) -> Cause {
+        Cause {
+            reason,
+            detail: detail.into(),
+        }
+    }
+
+    fn invalid_principal(detail: String) -> Cause {
+        Cause::new(SignInFailure::InvalidPrincipal, detail)
+    }
+}
 
 impl Authenticator {
     pub fn new(
@@ -100,7 +117,7 @@ impl Authenticator {
         let known = self.by_authorization(transport, text, now);
         let known = known.and_then(
             |(caller, expires)| match caller.as_ref().and_then(Caller::validation_error) {
-                Some(problem) if !is_owner(caller.as_ref()) => Err(problem),
+                Some(problem) if !is_owner(caller.as_ref()) => Err(Cause::invalid_principal(problem)),
                 _ => Ok((caller, expires)),
             },
         );
@@ -109,7 +126,7 @@ impl Authenticator {
             // Authentication is optional, and a proxy may have forwarded credentials that were meant for the proxy.
             // Ignore them.
             Err(cause) if !self.requires_credentials() && !is_seachange_credential(text) => {
-                self.transport.record_ignored_credentials(transport.peer, &cause);
+                self.transport.record_ignored_credentials(transport.peer, &cause.detail);
                 self.authenticate(transport, None)
             }
             Err(cause) => Err(self.transport.reject_credentials(transport, &cause)),
@@ -129,7 +146,10 @@ impl Authenticator {
             let known = match (TokenText::read(secret), &self.options.jwts) {
                 (Some(token), _) => by_token(&catalog, &token, now),
                 (None, Some(jwts)) => by_jwt(jwts, secret),
-                (None, None) => Err("the bearer token is not a cluster token".to_owned()),
+                (None, None) => Err(Cause::new(
+                    SignInFailure::Malformed,
+                    "the bearer token is not a cluster token",
+                )),
             };
             return known.map(|(caller, expires)| (Some(caller), expires));
         }
@@ -137,14 +157,16 @@ impl Authenticator {
             return self.by_ownership(transport, secret).map(|caller| (Some(caller), None));
         }
         // Do not log the header's value: it may be a token without a scheme.
-        Err("the Authorization header is not of the form `Bearer TOKEN`".to_owned())
+        let detail = "the Authorization header is not of the form `Bearer TOKEN`";
+        Err(Cause::new(SignInFailure::Malformed, detail))
     }
 
     /// Authenticates an owner: a local user who can read the member's data directory.
     fn by_ownership(&self, transport: &TransportInfo, secret: &str) -> Result<Caller, Cause> {
         let from = transport.peer.ip().to_canonical();
         if !from.is_loopback() && from != self.address.ip().to_canonical() {
-            return Err("the owner secret of a data directory was presented from another machine".to_owned());
+            let detail = "the owner secret of a data directory was presented from another machine";
+            return Err(Cause::new(SignInFailure::InvalidOwnerSecret, detail));
         }
         // The comparison need not be constant-time, because comparing hashes reveals nothing about the secret.
         if self.options.owner == Some(credentials::hash(secret.as_bytes())) {
@@ -153,7 +175,8 @@ impl Authenticator {
                 ..Caller::named(OWNER)
             })
         } else {
-            Err("the presented secret is not the owner secret of this node's data directory".to_owned())
+            let detail = "the presented secret is not the owner secret of this node's data directory";
+            Err(Cause::new(SignInFailure::InvalidOwnerSecret, detail))
         }
     }
 
@@ -329,7 +352,9 @@ fn is_owner(caller: Option<&Caller>) -> bool {
 }
 
 fn by_jwt(jwts: &Jwts, text: &str) -> Result<(Caller, Option<TimeMs>), Cause> {
-    let holder = jwts.read(text)?;
+    let holder = jwts
+        .read(text)
+        .map_err(|detail| Cause::new(SignInFailure::InvalidJwt, detail))?;
     let caller = Caller {
         groups: holder.groups,
         ..Caller::named(holder.name)
@@ -347,7 +372,7 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
     let id = TokenId::of(&Digest(token.hash()));
     let Some(known) = known_token(catalog, token) else {
         let own = catalog.cluster.id;
-        return Err(if token.cluster == own.0 {
+        let detail = if token.cluster == own.0 {
             format!("token {id} was revoked or never existed")
         } else {
             format!(
@@ -355,18 +380,20 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
                 token.cluster,
                 own.name()
             )
-        });
+        };
+        return Err(Cause::new(SignInFailure::UnknownToken, detail));
     };
     holder_of(id, known, now)
 }
 
 fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
     if let Some(expires) = known.expires.filter(|expires| *expires <= now) {
-        return Err(format!(
+        let detail = format!(
             "token {id} of {} expired {} s ago, according to this node's clock",
             known.principal,
             (now.0 - expires.0) / 1000
-        ));
+        );
+        return Err(Cause::new(SignInFailure::ExpiredToken, detail));
     }
     let caller = Caller {
         token: Some(id),

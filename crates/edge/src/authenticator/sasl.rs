@@ -5,6 +5,7 @@ use machine::{Caller, TimeMs};
 
 use super::{AuthenticatedClient, Authenticator, BEARER, Cause, TransportInfo, holder_of};
 use crate::codes::ApiError;
+use crate::telemetry::SignInFailure;
 
 /// The supported mechanisms, by name.
 pub(crate) const MECHANISMS: [(&str, Sasl); 3] = [
@@ -53,7 +54,12 @@ impl Authenticator {
 
     fn sasl_step(&self, transport: &TransportInfo, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {
         let now = TimeMs(self.environment.clock.wall_ms());
-        let malformed = || "the message is not valid for the selected SASL mechanism".to_owned();
+        let malformed = || {
+            Cause::new(
+                SignInFailure::Malformed,
+                "the message is not valid for the selected SASL mechanism",
+            )
+        };
         let by_token = |token: Option<&str>| {
             self.by_authorization(transport, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
@@ -90,14 +96,14 @@ impl Authenticator {
                     Some((id, token, exchange.finish(message, &keys)?))
                 });
                 // Do not log the user name, because the client may have put the token there.
-                let (id, token, response) =
-                    proven.ok_or("the SCRAM password is not a token of the principal given as the user name")?;
+                let detail = "the SCRAM password is not a token of the principal given as the user name";
+                let (id, token, response) = proven.ok_or_else(|| Cause::new(SignInFailure::UnknownToken, detail))?;
                 let (caller, expires) = holder_of(*id, token, now)?;
                 ((Some(caller), expires), response)
             }
         };
         match caller.as_ref().and_then(Caller::validation_error) {
-            Some(problem) => Err(problem),
+            Some(problem) => Err(Cause::invalid_principal(problem)),
             None => Ok((SaslStep::Authenticated(transport.client(caller, expires)), response)),
         }
     }

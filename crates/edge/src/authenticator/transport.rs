@@ -13,9 +13,10 @@ use machine::{Caller, Requester, TimeMs};
 use parking_lot::Mutex;
 
 use super::rejections::Rejections;
-use super::{AuthOptions, QuotaPermit};
+use super::{AuthOptions, Cause, QuotaPermit};
 use crate::codes::ApiError;
 use crate::limits::UNAUTHENTICATED_SLOTS_DIVISOR;
+use crate::telemetry::{EdgeMetrics, SignInFailure};
 
 /// The minimum interval between log messages about rejected credentials.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,10 +98,16 @@ pub(crate) struct TransportSecurity {
     rejection_log: Rarely,
     unauthenticated: HostLimit,
     pub rejections: Rejections,
+    metrics: Arc<EdgeMetrics>,
 }
 
 impl TransportSecurity {
-    pub fn new(environment: Environment, options: &AuthOptions, connections_max: u32) -> TransportSecurity {
+    pub fn new(
+        environment: Environment,
+        options: &AuthOptions,
+        connections_max: u32,
+        metrics: Arc<EdgeMetrics>,
+    ) -> TransportSecurity {
         TransportSecurity {
             environment,
             tls: options.tls.clone(),
@@ -108,6 +115,7 @@ impl TransportSecurity {
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
             unauthenticated: HostLimit::new(connections_max.div_ceil(UNAUTHENTICATED_SLOTS_DIVISOR) as usize),
             rejections: Rejections::default(),
+            metrics,
         }
     }
 
@@ -173,7 +181,7 @@ impl TransportSecurity {
             });
         };
         if requires_credentials() {
-            return Err(self.reject_credentials(transport, &cause));
+            return Err(self.reject_credentials(transport, &Cause::invalid_principal(cause)));
         }
         self.record_ignored_credentials(transport.peer, &cause);
         Ok(transport.client(None, None))
@@ -186,14 +194,20 @@ impl TransportSecurity {
     }
 
     /// Records why credentials were rejected, and returns an error that does not reveal the cause.
-    pub fn reject_credentials(&self, transport: &TransportInfo, cause: &str) -> ApiError {
-        let peer = transport.peer;
+    pub fn reject_credentials(&self, transport: &TransportInfo, cause: &Cause) -> ApiError {
+        self.count_failure(cause.reason);
+        let (peer, cause) = (transport.peer, cause.detail.as_str());
         self.rejections
             .record_invalid_credentials(peer, cause, true, TimeMs(self.environment.clock.wall_ms()));
         if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were rejected");
         }
         invalid_credentials()
+    }
+
+    /// Counts a failed authentication attempt in the metrics.
+    pub fn count_failure(&self, reason: SignInFailure) {
+        self.metrics.sign_in_failures.count(reason);
     }
 
     /// Records a connection that was rejected before its first request.

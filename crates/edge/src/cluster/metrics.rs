@@ -5,7 +5,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use client::wire::TraceList;
 
-use super::status;
+use super::{state_metrics, status};
 use crate::http::error_sets::AnyProblems;
 use crate::service::Api;
 use crate::telemetry::routes::PAGE_TYPE;
@@ -21,7 +21,8 @@ pub(crate) async fn metrics(api: Api) -> Response {
     let confirmed = status::confirmed(&api).await;
     let is_leader_confirmed = confirmed.is_ok();
     let ready = status::not_ready(&api, confirmed).await.is_none();
-    let page = api.router.observer.page(is_leader_confirmed, ready);
+    let mut page = api.router.observer.page(is_leader_confirmed, ready);
+    page.push_str(&state_metrics::page(&*api.cluster).text());
     ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
 }
 

@@ -7,5 +7,6 @@ pub(crate) mod level;
 pub(crate) mod metrics;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
+mod state_metrics;
 pub(crate) mod status;
 pub(crate) mod watch;

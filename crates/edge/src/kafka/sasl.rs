@@ -7,6 +7,7 @@ use machine::kafka::{Code, KafkaError};
 
 use super::connection::Connection;
 use crate::authenticator::{MECHANISMS, SaslStep};
+use crate::telemetry::SignInFailure;
 
 /// The maximum session lifetime reported to a client. The timers of some clients overflow at less than a month.
 const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -28,6 +29,10 @@ impl Connection {
             None => Code::UNSUPPORTED_SASL_MECHANISM,
         };
         self.is_refused = code != Code::NONE;
+        if self.is_refused {
+            let security = &self.broker.authenticator.transport;
+            security.count_failure(SignInFailure::Malformed);
+        }
         SaslHandshakeResponse {
             code,
             mechanisms: offered().map(|(name, _)| name.to_owned()).collect(),

@@ -29,7 +29,7 @@ use super::unread_body::UnreadBody;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
-use crate::telemetry::Counted;
+use crate::telemetry::{Counted, SignInFailure};
 use crate::{http, limits};
 
 /// The behavior in which a node and a gateway differ, apart from their HTTP routes.
@@ -232,6 +232,7 @@ async fn accept_tls(
     let accepted = accepted.map_err(|_| ConnectionError::TimedOut("the TLS handshake"));
     let accepted = accepted.and_then(|accepted| Ok(accepted?));
     let record = |error: &ConnectionError| {
+        server.security.count_failure(SignInFailure::TlsHandshake);
         server
             .security
             .record_rejected_connection(transport.peer, &error.to_string())

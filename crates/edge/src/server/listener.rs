@@ -39,12 +39,14 @@ impl Server {
         let files_max = environment.system.usage().map_or(0, |usage| usage.files_max);
         let slots = SlotLimits::of(limits.connections_max, files_max);
         limits.connections_max = slots.common;
+        let metrics = Arc::<EdgeMetrics>::default();
+        let security = TransportSecurity::new(environment.clone(), auth, slots.common, metrics.clone());
         Arc::new(Server {
-            security: Arc::new(TransportSecurity::new(environment.clone(), auth, slots.common)),
+            security: Arc::new(security),
             environment,
             limits,
             binary,
-            metrics: Arc::default(),
+            metrics,
             slots: Arc::new(ConnectionSlots::new(slots)),
             draining: Stop::default(),
             stopping: Stop::default(),

@@ -165,6 +165,11 @@ pub(crate) async fn remove(
     .await
 }
 
+/// Returns the number of retained events after a consumer's committed offset.
+pub(crate) fn lag(consumer: Consumer, stream: StreamStatus) -> u64 {
+    stream.end.0.saturating_sub(consumer.offset.max(stream.start).0)
+}
+
 fn record(
     stream: &str,
     name: &str,
@@ -179,7 +184,7 @@ fn record(
         offset,
         start,
         end,
-        lag: end.saturating_sub(offset.max(start)),
+        lag: lag(consumer, status),
         missed: start.saturating_sub(offset),
         committed_ms: consumer.committed.0,
         event_version,

@@ -6,6 +6,7 @@ use environment::metrics::{Counter, Gauge, Histogram, Page};
 use parking_lot::RwLock;
 
 use super::clients::Clients;
+use super::sign_ins::SignInFailures;
 
 /// The edge's metrics.
 #[derive(Debug, Default)]
@@ -15,6 +16,7 @@ pub(crate) struct EdgeMetrics {
     pub http_open: Gauge,
     pub frames_open: Gauge,
     pub clients: Clients,
+    pub sign_in_failures: SignInFailures,
     /// The number of connections that are waiting for a slot.
     pub waiting: Gauge,
     /// The total number of connections that had to wait for a slot.
@@ -95,6 +97,7 @@ impl EdgeMetrics {
 
     fn add_to(&self, page: &mut Page) {
         self.routes_part(page);
+        self.sign_in_failures.add_to(page);
         let mut open = page.gauge("seachange_connections", "Open client connections.");
         open.of(&[("protocol", "http")], self.http_open.get());
         open.of(&[("protocol", "frames")], self.frames_open.get());

@@ -7,6 +7,7 @@ mod metrics;
 mod otlp;
 mod parent;
 pub(crate) mod routes;
+mod sign_ins;
 mod timings;
 mod trace_store;
 
@@ -28,6 +29,7 @@ pub(crate) use counted::Counted;
 pub use exporter::{Endpoint, InvalidEndpoint};
 pub(crate) use metrics::{EdgeMetrics, RouteMetrics};
 pub(crate) use parent::Parent;
+pub(crate) use sign_ins::SignInFailure;
 pub use timings::EntryTimes;
 pub(crate) use timings::RequestTimings;
 

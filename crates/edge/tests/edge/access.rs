@@ -12,6 +12,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::fake::Fake;
 use crate::framer::{FrameClient, hello};
+use crate::observe::nonzero_samples;
 use crate::{TestEdge, limits, serve_with};
 
 /// Serves a cluster in which anonymous clients have the `reader` role.
@@ -188,4 +189,37 @@ async fn unauthenticated_connections_use_quarter_of_slots() {
     // This connection is over the limit and is closed at once. The silent ones would eventually receive a timeout error
     // instead.
     assert_eq!(served.http.connect().await.read(&mut [0]).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn failed_sign_ins_are_counted_by_reason() {
+    let chance = environment::real::environment().chance;
+    let [unknown, expired, valid] = [(); 3].map(|()| TokenText::make(1, &*chance));
+    let served = readable(64).await;
+    served.fake.change_with(|state| {
+        state.catalog = with_bob(state.catalog.clone(), &expired, &["reader"]);
+        for token in state.catalog.cluster.access.tokens.values_mut() {
+            token.expires = Some(TimeMs(1));
+        }
+        state.catalog = with_bob(state.catalog.clone(), &valid, &["reader"]);
+    });
+    for is_framed in [false, true] {
+        for token in [&unknown, &expired] {
+            assert_eq!(refusal(&served, token, is_framed).await, Some(Code::Unauthenticated));
+        }
+        assert_eq!(refusal(&served, &valid, is_framed).await, None);
+    }
+    for header in ["Basic YTpi", "Seachange-Owner wrong"] {
+        let headers = [("authorization", header)];
+        assert_eq!(served.http.call("GET", "/v1/status", &headers, b"").await.status, 401);
+    }
+    assert_eq!(
+        nonzero_samples(&served, "seachange_sign_in_failures_total").await,
+        [
+            r#"{reason="unknown_token"} 2"#,
+            r#"{reason="expired_token"} 2"#,
+            r#"{reason="invalid_owner_secret"} 1"#,
+            r#"{reason="malformed"} 1"#,
+        ]
+    );
 }

@@ -7,11 +7,11 @@ use client::wire::frames::FromClient;
 use client::wire::{StageName, Trace};
 use edge::{EdgeOptions, EntryTimes, ObserveOptions};
 use environment::Environment;
-use machine::Index;
+use machine::{ChangeId, Index, Stage};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::fake::{Fake, OTHER, node};
+use crate::fake::{Fake, OTHER, change, node};
 use crate::framer::{FrameClient, submit};
 use crate::http_client::TestResponse;
 use crate::{TestEdge, limits, serve_in};
@@ -369,4 +369,32 @@ async fn failing_collector_does_not_affect_commands() {
     environment::timeout(&environment, Duration::from_secs(60), dropped)
         .await
         .unwrap();
+}
+
+/// Returns the labels and value of each sample of a metric whose value is not 0.
+pub async fn nonzero_samples(served: &TestEdge, metric: &str) -> Vec<String> {
+    let response = served.http.get("/metrics").await;
+    let page = String::from_utf8_lossy(&response.body);
+    let samples = page.lines().filter_map(|line| line.strip_prefix(metric));
+    samples.filter(|it| !it.ends_with(" 0")).map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn changes_are_counted_by_kind_and_stage() {
+    let served = leader(|_| {}).await;
+    served.fake.change_with(|state| {
+        let stages = [Stage::Reverted, Stage::Reverted, Stage::Switched];
+        state.catalog.changes.clear();
+        state
+            .catalog
+            .changes
+            .extend((1..).map(ChangeId).zip(stages.map(change)));
+    });
+    assert_eq!(
+        nonzero_samples(&served, "seachange_changes").await,
+        [
+            r#"{kind="application",stage="switched"} 1"#,
+            r#"{kind="application",stage="reverted"} 2"#,
+        ]
+    );
 }

@@ -182,4 +182,19 @@ async fn only_authentication_is_served_without_credentials() {
     let tokens = crate::served::json_of(&admin.ok(&["token", "list", "--json"]));
     admin.ok(&["token", "revoke", tokens["tokens"][1]["id"].as_str().unwrap()]);
     assert_eq!(bob.send_raw(&metadata).await, None);
+
+    let mut revoked = Connection::to(&cluster, 0).await;
+    let mechanism = "PLAIN".into();
+    revoked.call(&SaslHandshake { mechanism }).await;
+    let bytes = format!("\0bob\0{token}").into();
+    revoked.call(&SaslAuthenticate { bytes }).await;
+    let mechanism = "GSSAPI".into();
+    let mut unsupported = Connection::to(&cluster, 0).await;
+    unsupported.call(&SaslHandshake { mechanism }).await;
+    let reader = admin.ok(&["token", "create", "prometheus", "--role", "reader"]);
+    let request = client::HttpRequest::get("/metrics").header("authorization", format!("Bearer {}", reader.trim()));
+    let scraper = seachange::cli::connection::admin_at(&cluster.addresses(), &certificates.environment(None)).unwrap();
+    let page = scraper.http().send(&request).await.unwrap().body;
+    let counted = [r#"{reason="unknown_token"} 1"#, r#"{reason="malformed"} 1"#];
+    crate::binary::assert_mentions(&String::from_utf8_lossy(&page), &counted);
 }

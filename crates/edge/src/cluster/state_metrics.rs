@@ -1,0 +1,151 @@
+//! Metrics that are computed from the replicated state during a scrape: changes and consumer lag.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use environment::metrics::Page;
+use machine::{Catalog, Cluster, Consumers, Stage, StreamStatus};
+
+use crate::streams::consumers::lag;
+
+/// The maximum number of series of `seachange_consumer_lag_events`.
+const LAG_SERIES_MAX: usize = 500;
+/// The kinds of change. Each is reported even if it has no changes, so that its series do not appear and disappear.
+const KINDS: [&str; 6] = ["application", "level", "members", "migration", "security", "takeover"];
+const STAGES: [Stage; 6] = [
+    Stage::Preparing,
+    Stage::Ready,
+    Stage::Switched,
+    Stage::Finalized,
+    Stage::Aborted,
+    Stage::Reverted,
+];
+
+/// Computes the metrics from this node's memory, without reading the disk or taking the state lock.
+pub(super) fn page(cluster: &dyn Cluster) -> Page {
+    // Read the consumers before the streams, so that no offset is beyond the end of its stream.
+    let (consumers, streams, catalog) = (cluster.consumers(), cluster.streams(), cluster.catalog());
+    let mut page = Page::default();
+    add_changes(&mut page, &catalog);
+    add_consumer_lag(&mut page, &catalog, &consumers, &streams);
+    page
+}
+
+fn add_changes(page: &mut Page, catalog: &Catalog) {
+    let all = KINDS.iter().flat_map(|kind| STAGES.map(|stage| ((*kind, stage), 0)));
+    let mut counts: BTreeMap<(&str, Stage), u64> = all.collect();
+    for change in catalog.changes.values() {
+        *counts.entry((change.subject.kind(), change.stage)).or_default() += 1;
+    }
+    let mut changes = page.gauge(
+        "seachange_changes",
+        "Changes that the cluster has a record of, by kind and stage.",
+    );
+    for ((kind, stage), count) in counts {
+        changes.of(&[("kind", kind), ("stage", stage.name())], count);
+    }
+}
+
+fn add_consumer_lag(
+    page: &mut Page,
+    catalog: &Catalog,
+    consumers: &Consumers,
+    streams: &BTreeMap<String, StreamStatus>,
+) {
+    // `Catalog::partition_of` searches all topics, which is too slow to repeat for every committed offset.
+    let topics = catalog.topics.values();
+    let topic_of: HashMap<String, &str> = topics
+        .flat_map(|topic| topic.streams().map(|stream| (stream, topic.name.as_str())))
+        .collect();
+    let mut sums: BTreeMap<(&str, &str, &str), u64> = BTreeMap::new();
+    for (stream, name, consumer) in consumers.iter() {
+        let labels = topic_of
+            .get(stream)
+            .map_or(("stream", stream, name), |topic| ("topic", topic, name));
+        let sum = sums.entry(labels).or_default();
+        *sum = sum.saturating_add(lag(consumer, streams.get(stream).copied().unwrap_or_default()));
+    }
+    let mut sums = Vec::from_iter(sums);
+    // The sort is stable, so consumers with equal lag are selected in the same order in every scrape.
+    sums.sort_by_key(|(_, sum)| Reverse(*sum));
+    page.gauge(
+        "seachange_consumer_lag_omitted",
+        "Consumer lag series that were omitted because of the series limit.",
+    )
+    .is(sums.len().saturating_sub(LAG_SERIES_MAX));
+    let mut lags = page.gauge(
+        "seachange_consumer_lag_events",
+        "Retained events after the committed offset of a consumer or Kafka consumer group.",
+    );
+    for ((kind, stream, consumer), sum) in sums.into_iter().take(LAG_SERIES_MAX) {
+        lags.of(&[("kind", kind), ("stream", stream), ("consumer", consumer)], sum);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::kafka::Topic;
+    use machine::{Consumer, Index, Offset, TimeMs};
+
+    use super::*;
+
+    /// Returns the samples for consumers at the given offsets, in streams that retain the offsets from 10 to 1,000.
+    fn samples(catalog: &Catalog, offsets: &[(String, String, u64)]) -> Vec<String> {
+        let (mut consumers, mut streams) = (Consumers::default(), BTreeMap::new());
+        for (stream, name, offset) in offsets {
+            let consumer = Consumer {
+                offset: Offset(*offset),
+                committed: TimeMs(0),
+            };
+            consumers.insert(stream, name, consumer);
+            let status = StreamStatus {
+                start: Offset(10),
+                end: Offset(1000),
+                ..StreamStatus::default()
+            };
+            streams.insert(stream.clone(), status);
+        }
+        let mut page = Page::default();
+        add_consumer_lag(&mut page, catalog, &consumers, &streams);
+        let text = page.text();
+        let samples = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("seachange_consumer_lag_"));
+        samples.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn group_lag_is_summed_over_partitions() {
+        let topic = Topic {
+            name: "Orders".into(),
+            id: Index(7),
+            partitions: 2,
+            ..Topic::default()
+        };
+        let offsets = [
+            (topic.stream(0), "shipping".into(), 990),
+            (topic.stream(1), "shipping".into(), 995),
+            ("ledger.transfers".into(), "trimmed".into(), 0),
+        ];
+        let mut catalog = Catalog::default();
+        catalog.topics.insert(topic.name.clone(), topic);
+        assert_eq!(
+            samples(&catalog, &offsets),
+            [
+                r#"events{kind="stream",stream="ledger.transfers",consumer="trimmed"} 990"#,
+                r#"events{kind="topic",stream="Orders",consumer="shipping"} 15"#,
+                "omitted 0",
+            ]
+        );
+    }
+
+    #[test]
+    fn series_limit_omits_smallest_lag() {
+        for omitted in [0, 1] {
+            let lags = (1..=LAG_SERIES_MAX + omitted).map(|lag| ("a.b".into(), format!("c{lag}"), 1000 - lag as u64));
+            let samples = samples(&Catalog::default(), &lags.collect::<Vec<_>>());
+            assert!(samples[LAG_SERIES_MAX - 1].ends_with(&format!("}} {}", omitted + 1)));
+            assert_eq!(samples[LAG_SERIES_MAX..], [format!("omitted {omitted}")]);
+        }
+    }
+}
