@@ -1,0 +1,161 @@
+import "uplot/dist/uPlot.min.css";
+import "./chart.css";
+import { useEffect, useRef, useState, type ReactNode } from "react";
+import uPlot from "uplot";
+import { formatClock } from "../format";
+import { useTheme } from "../shell/theme";
+import type { Marker } from "./history";
+
+/** The shortest period that a chart spans, so that its first points do not fill the whole width. */
+const SPAN_MIN_MS = 60_000;
+const MARKER_COLORS = { switch: "--good", revert: "--danger", election: "--warning" };
+const FONT = "Inter, system-ui, sans-serif";
+
+export interface Series {
+  label: string;
+  /** The name of a CSS variable. */
+  color: string;
+  values: (number | null)[];
+}
+
+interface TimeChartProps {
+  label: string;
+  timesMs: number[];
+  series: Series[];
+  markers: Marker[];
+  /** Formats a value. It must be the same function at each render. */
+  format: (value: number | null) => string;
+  height?: number;
+}
+
+function cssColor(variable: string): string {
+  return getComputedStyle(document.documentElement).getPropertyValue(variable);
+}
+
+/** Draws a line at each marker, and its label in the first of three lanes that has space for it. */
+function drawMarkers(plot: uPlot, markers: Marker[]): void {
+  const { ctx, bbox } = plot;
+  const scale = devicePixelRatio;
+  const laneEnds = [-Infinity, -Infinity, -Infinity];
+  ctx.save();
+  ctx.font = `600 ${10.5 * scale}px ${FONT}`;
+  ctx.textAlign = "left";
+  ctx.textBaseline = "top";
+  for (const marker of markers) {
+    const x = Math.round(plot.valToPos(marker.timeMs, "x", true));
+    if (x < bbox.left || x > bbox.left + bbox.width) {
+      continue;
+    }
+    const color = cssColor(MARKER_COLORS[marker.kind]);
+    ctx.strokeStyle = color;
+    ctx.lineWidth = 1.25 * scale;
+    ctx.setLineDash([4 * scale, 3 * scale]);
+    ctx.beginPath();
+    ctx.moveTo(x, bbox.top);
+    ctx.lineTo(x, bbox.top + bbox.height);
+    ctx.stroke();
+    const width = ctx.measureText(marker.label).width + 8 * scale;
+    const left = x + width > bbox.left + bbox.width ? x - width - scale : x + scale;
+    const lane = laneEnds.findIndex((end) => end <= left);
+    if (lane >= 0) {
+      laneEnds[lane] = left + width;
+      const top = bbox.top + lane * 14 * scale;
+      ctx.fillStyle = cssColor("--surface");
+      ctx.fillRect(left, top, width, 13 * scale);
+      ctx.fillStyle = color;
+      ctx.fillText(marker.label, left + 4 * scale, top + scale);
+    }
+  }
+  ctx.restore();
+}
+
+function axis(): uPlot.Axis {
+  return { stroke: cssColor("--text-muted"), font: `11px ${FONT}`, ticks: { show: false }, grid: { show: false } };
+}
+
+/** A line chart over time. Its legend shows the values under the pointer, or else the latest ones. */
+export function TimeChart(props: TimeChartProps): ReactNode {
+  const { label, timesMs, series, markers, format, height = 150 } = props;
+  const container = useRef<HTMLDivElement>(null);
+  const [plot, setPlot] = useState<uPlot>();
+  const [hovered, setHovered] = useState<number | null>(null);
+  const latestMarkers = useRef(markers);
+  const theme = useTheme();
+  const colors = series.map(({ color }) => color).join();
+
+  useEffect(() => {
+    const element = container.current;
+    if (!element) {
+      return;
+    }
+    const lines = colors.split(",").map(cssColor);
+    const options: uPlot.Options = {
+      width: element.clientWidth,
+      height,
+      ms: 1,
+      legend: { show: false },
+      padding: [6, 12, 0, 0],
+      cursor: { y: false, drag: { x: false, y: false } },
+      scales: {
+        x: { range: (_plot, min, max) => [Math.min(min, max - SPAN_MIN_MS), max] },
+        // The space above the highest value holds the markers' labels.
+        y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.35 : 1] },
+      },
+      axes: [
+        { ...axis(), size: 24, space: 80, values: (_plot, ticks) => ticks.map(formatClock) },
+        {
+          ...axis(),
+          size: 52,
+          grid: { stroke: cssColor("--border"), width: 1 },
+          values: (_plot, ticks) => ticks.map(format),
+        },
+      ],
+      series: [
+        {},
+        ...lines.map((stroke, position) => ({
+          stroke,
+          width: 1.75,
+          fill: position === 0 ? `color-mix(in srgb, ${stroke} 12%, transparent)` : undefined,
+          points: { show: false },
+        })),
+      ],
+      hooks: {
+        draw: [(drawn) => drawMarkers(drawn, latestMarkers.current)],
+        setCursor: [({ cursor }) => setHovered(cursor.idx ?? null)],
+      },
+    };
+    const created = new uPlot(options, [[], ...lines.map(() => [])], element);
+    const observer = new ResizeObserver(() => created.setSize({ width: element.clientWidth, height }));
+    observer.observe(element);
+    setPlot(created);
+    return () => {
+      observer.disconnect();
+      created.destroy();
+    };
+  }, [colors, format, height, theme]);
+
+  useEffect(() => {
+    latestMarkers.current = markers;
+    plot?.setData([timesMs, ...series.map(({ values }) => values)]);
+  }, [plot, timesMs, series, markers]);
+
+  const position = hovered ?? timesMs.length - 1;
+  const hoveredMs = hovered === null ? undefined : timesMs[hovered];
+  const startMs = timesMs[0] ?? Infinity;
+  const events = markers.filter(({ timeMs }) => timeMs >= startMs).map((marker) => marker.label);
+  return (
+    <div className="chart">
+      <div className="chart-legend">
+        {series.map((line) => (
+          <span key={line.label}>
+            <i style={{ background: `var(${line.color})` }} />
+            {line.label} <strong>{format(line.values[position] ?? null)}</strong>
+          </span>
+        ))}
+        {hoveredMs !== undefined && <span className="chart-time">{formatClock(hoveredMs)}</span>}
+      </div>
+      <div ref={container} role="img" aria-label={[label, ...events].join(". ")} style={{ height }} />
+      {timesMs.length < 2 && <div className="chart-waiting">Collecting data…</div>}
+    </div>
+  );
+}

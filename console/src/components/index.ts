@@ -1,0 +1,16 @@
+export { Action, type Undo } from "./Action";
+export { Badge, StageBadge, type Tone } from "./Badge";
+export { Button } from "./Button";
+export { Card, Facts, Stat } from "./Card";
+export { Cli, CopyButton } from "./Cli";
+export { Dialog } from "./Dialog";
+export { Diff } from "./Diff";
+export { Checkbox, Field } from "./Field";
+export { Json } from "./Json";
+export { Empty, Loaded } from "./Loaded";
+export { ErrorNotice, Message, Notice } from "./Notice";
+export { NotFound, Page, Tabs } from "./Page";
+export { Progress } from "./Progress";
+export { Table, type Column } from "./Table";
+export { RelativeTime } from "./Time";
+export { toast } from "./Toasts";

@@ -1,0 +1,32 @@
+/** Command lines that are safe to paste into a POSIX shell. */
+
+type Word = string | number | false | null | undefined;
+
+// A terminal interprets control characters when they are pasted, and bidirectional controls disguise a command.
+const CONTROL = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
+
+function escapeBytes(character: string): string {
+  const bytes = Array.from(new TextEncoder().encode(character));
+  return bytes.map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+}
+
+export function shellQuote(word: string): string {
+  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) {
+    return word;
+  }
+  if (CONTROL.test(word)) {
+    return `$'${word.replace(new RegExp(`${CONTROL.source}|['\\\\!]`, "gu"), escapeBytes)}'`;
+  }
+  return `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+/** Quotes and joins the words of a command. It skips `false`, `null` and `undefined`, so that flags can be conditional. */
+export function shellCommand(...words: (Word | Word[])[]): string {
+  const present = words.flat().filter((word) => word !== false && word != null);
+  return present.map((word) => shellQuote(String(word))).join(" ");
+}
+
+/** Returns a `seachange` command line. */
+export function cli(...words: (Word | Word[])[]): string {
+  return shellCommand("seachange", ...words);
+}

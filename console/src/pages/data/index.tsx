@@ -1,0 +1,11 @@
+import type { ReactNode } from "react";
+import { Route, Routes } from "react-router";
+import { NotFound } from "../../components";
+
+export function DataSection(): ReactNode {
+  return (
+    <Routes>
+      <Route path="*" element={<NotFound />} />
+    </Routes>
+  );
+}

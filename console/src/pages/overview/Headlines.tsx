@@ -1,0 +1,42 @@
+import type { ReactNode } from "react";
+import type { Schemas } from "../../api/types";
+import { Stat } from "../../components";
+import { formatCount, plural } from "../../format";
+
+export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
+  const { overview, findings } = report;
+  const problems = findings.filter(({ severity }) => severity !== "info");
+  const isCritical = problems.some(({ severity }) => severity === "critical");
+  const voters = overview.members.filter((member) => member.voter);
+  const reachable = voters.filter((member) => member.reachable).length;
+  const leader = overview.members.find((member) => member.node === overview.leader);
+  const mayFail = overview.may_fail;
+  return (
+    <div className="stats">
+      <Stat
+        label="Health"
+        tone={report.ok ? "good" : isCritical ? "danger" : "warning"}
+        detail={report.ok ? "No problems found" : plural(problems.length, "problem")}
+      >
+        {report.ok ? "Healthy" : isCritical ? "Critical" : "Degraded"}
+      </Stat>
+      <Stat
+        label="Fault tolerance"
+        tone={mayFail == null ? "danger" : mayFail === 0 ? "warning" : undefined}
+        detail={`${reachable} of ${plural(voters.length, "voter")} reachable`}
+      >
+        {mayFail == null ? "No quorum" : mayFail === 0 ? "None may fail" : `${mayFail} more may fail`}
+      </Stat>
+      <Stat
+        label="Leader"
+        tone={leader ? undefined : "danger"}
+        detail={`Term ${overview.term} · ${plural(overview.elections, "election")} in 10 min`}
+      >
+        {leader?.name ?? "None"}
+      </Stat>
+      <Stat label="Committed index" detail={`${plural(overview.timer_backlog.due, "timer")} due`}>
+        {formatCount(overview.committed)}
+      </Stat>
+    </div>
+  );
+}
