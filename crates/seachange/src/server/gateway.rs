@@ -107,14 +107,24 @@ async fn find(environment: &Environment, mut addresses: Vec<String>) -> Result<C
         }
         let cluster = u64::from_str_radix(&status.cluster, 16)
             .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
-        // List the leader first, because the gateway's clients cannot connect to the leader directly.
-        let leader = status.leader_http;
+        // Prefer the leader, because the gateway's clients cannot connect to it directly. Without a quorum, the last known
+        // leader may hang, so prefer the node that has just responded.
+        let is_responding = has_quorum(&handover);
+        let responder = status.members.iter().find(|member| member.node == status.node);
+        let responder = responder
+            .filter(|_| !is_responding)
+            .map(|member| member.http_address.clone());
         let members = status.members.into_iter().map(|member| member.http_address);
-        let others = members.filter(|address| Some(address) != leader.as_ref());
+        let mut addresses = Vec::new();
+        for address in responder.into_iter().chain(status.leader_http).chain(members) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
         return Ok(ClusterLocation {
             cluster: ClusterId(cluster),
-            addresses: leader.clone().into_iter().chain(others).collect(),
-            is_responding: has_quorum(&handover),
+            addresses,
+            is_responding,
         });
     }
     let reason = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
