@@ -7,6 +7,7 @@
 //!
 //! [`gateway::serve`] runs a proxy on the same listener code. It needs only the addresses of a cluster.
 
+mod activity;
 mod api;
 mod apps;
 mod assemble;
@@ -14,6 +15,7 @@ mod authenticator;
 mod blobs;
 mod cluster;
 mod codes;
+mod console;
 mod documents;
 mod frames;
 pub mod gateway;

@@ -13,6 +13,7 @@ pub mod v1;
 
 pub use code::{Code, Retry};
 pub use problem::{PROBLEM_MEDIA_TYPE, Problem};
+pub use v1::{AccessAllowed, Activity, ActivityCounters, LatencyBucket, MemberActivity};
 pub use v1::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, AnyChange,
     AnyChangeList, ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, ApplicationUsage,

@@ -24,12 +24,12 @@ use crate::security::route_permission::RoutePermission::{
     Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within, WriteDocuments,
 };
 use crate::security::route_permission::RouteTable;
-use crate::security::{access, authenticate, authorize, origin_check, roles, tls, tokens};
+use crate::security::{access, allowed, authenticate, authorize, origin_check, roles, tls, tokens};
 use crate::service::Api;
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
-use crate::{apps, blobs, documents, members, streams, tables};
+use crate::{activity, apps, blobs, console, documents, members, streams, tables};
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
@@ -47,15 +47,20 @@ macro_rules! routes {
 }
 
 routes! {
-    get "/" => docs::start, Public;
+    get "/" => console::start, Public;
     get "/healthz" => status::alive, Public;
     get "/metrics" => metrics::metrics, To(See);
     get "/readyz" => status::ready, Public;
+    get "/ui" => console::redirect, Public;
+    get "/ui/" => console::page, Public;
+    get "/ui/{file}" => console::file, Public;
     get "/v1/access" => access::show, To(See);
     put "/v1/access" => access::set, Audited(&To(Administer), Operation::SetAccess);
+    get "/v1/access/allowed" => allowed::show, To(See);
     get "/v1/access/check" => access::check, To(Administer);
     post "/v1/access/recover" => access::recover, Ownership;
     get "/v1/access/refused" => access::refused, To(Administer);
+    get "/v1/activity" => activity::show, To(See);
     get "/v1/apps" => apps::list, To(See);
     get "/v1/apps/{app}" => apps::show, To(See);
     post "/v1/apps/{app}/blobs" => blobs::store, Within(Send, "{app}", "piece");
@@ -200,7 +205,10 @@ pub(crate) fn routes(api: Api) -> axum::Router {
         .layer(from_fn(headers::check_transfer_coding))
         .layer(from_fn_with_state((api.clone(), TABLE), authenticate::sign_in))
         .layer(from_fn_with_state(api.clone(), origin_check::guard))
-        .layer(from_fn_with_state(api.router.observer.clone(), routes::observe))
+        .layer(from_fn_with_state(
+            (api.router.observer.clone(), api.router.data_requests.clone()),
+            routes::observe,
+        ))
         .with_state(api)
 }
 

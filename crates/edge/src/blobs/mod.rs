@@ -150,16 +150,14 @@ pub(crate) async fn receive(
     Upload::new(api, application, collection, media, key?, request).await
 }
 
-/// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.
+/// Builds a response that streams a blob. A browser downloads it instead of displaying it.
 pub(crate) fn download(api: Api, application: &str, value: Blob) -> impl IntoResponse {
     let media = HeaderValue::try_from(&value.media);
     let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     let headers = [
         (header::CONTENT_TYPE, media),
         (header::CONTENT_LENGTH, HeaderValue::from(value.bytes)),
-        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment")),
-        (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
     ];
     let application = application.to_owned();
     let chunks = futures::stream::unfold((api, value, 0), move |(api, value, position)| {

@@ -123,7 +123,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
 }
 
 /// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
-fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
+pub(crate) fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
     let credentials = [header::AUTHORIZATION, PRINCIPAL_HEADER].into_iter();
     credentials
         .filter_map(|name| Some((name.to_string(), headers.get(&name)?.to_str().ok()?.to_owned())))

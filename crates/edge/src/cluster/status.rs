@@ -211,8 +211,8 @@ pub(super) async fn readiness(api: &Api) -> Readiness {
 }
 
 /// Headers that prevent a health response from being cached.
-pub(super) type HealthHeaders = [(HeaderName, &'static str); 1];
-pub(super) const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
+pub(crate) type HealthHeaders = [(HeaderName, &'static str); 1];
+pub(crate) const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
 const HEALTHY: Health = Health {
     ok: true,
     reason: None,

@@ -25,12 +25,14 @@ impl Frames {
     /// Executes a request or batch of commands, and returns the responses.
     pub(super) async fn handle(&self, job: Job, client: &AuthenticatedClient) -> Responses {
         let received = self.router.observer.now();
+        let is_data_request = !matches!(job, Job::OpenSession(_) | Job::SecondHello(_));
         let (correlation, result, metrics) = match job {
             Job::Batch(commands) => {
                 let (allowed, mut responses) = self.authorize_commands(commands, client);
                 if !allowed.requests.is_empty() {
                     responses.append(&mut self.submit(allowed, client, received).await);
                 }
+                self.count_data_requests(&responses, received);
                 return responses;
             }
             Job::TooLarge(correlation, reason) => {
@@ -47,7 +49,24 @@ impl Frames {
         let status = result.as_ref().map_or_else(|refusal| refusal.0.status, |_| 200);
         tracing::debug!(correlation, status, "responding");
         metrics.record(status, self.router.observer.now() - received);
-        vec![(correlation, result.unwrap_or_else(|refusal| error_frame(&refusal)))]
+        let responses = vec![(correlation, result.unwrap_or_else(|refusal| error_frame(&refusal)))];
+        if is_data_request {
+            self.count_data_requests(&responses, received);
+        }
+        responses
+    }
+
+    fn count_data_requests(&self, responses: &Responses, received: Instant) {
+        let statuses = responses.iter().filter_map(|(_, response)| match response {
+            // The client repeats the request at the leader, which counts it.
+            FromServer::Error(error) if error.code == Code::NotLeader => None,
+            FromServer::Error(error) => Some(error.code.http_status()),
+            FromServer::HelloAnswer(_) | FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) => {
+                Some(200)
+            }
+        });
+        let took = self.router.observer.now() - received;
+        self.router.data_requests.record(statuses, took);
     }
 
     /// Splits `commands` into the authorized commands and error responses for the rest. Denied commands never reach the

@@ -1,13 +1,14 @@
-//! A gateway's HTTP routes. It forwards everything under `/v1`, and reports its own health and metrics.
+//! A gateway's HTTP routes. It forwards everything under `/v1`, reports its own health and metrics, and serves
+//! the console.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use client::wire::{Code, Health};
 
@@ -15,10 +16,13 @@ use super::Gateway;
 use crate::api::routes::TABLE;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
+use crate::console;
+use crate::http::extract::UrlPath;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
 use crate::principal::PRINCIPAL_HEADER;
 use crate::routing::proxy;
+use crate::security::confinement::Confinement;
 use crate::security::route_permission::RoutePermission;
 use crate::security::{authenticate, origin_check};
 use crate::telemetry::routes::{PAGE_TYPE, measure, route_label};
@@ -27,10 +31,13 @@ const FORWARDED_PREFIX: &str = "/v1/";
 
 pub(super) fn routes(gateway: Arc<Gateway>) -> axum::Router {
     let local = axum::Router::new()
-        .route("/", get(|| async { Redirect::temporary("/v1/docs") }))
+        .route("/", get(console::start))
         .route("/healthz", get(|| async { health(None, true) }))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
+        .route("/ui", get(console::redirect))
+        .route("/ui/", get(console_page))
+        .route("/ui/{file}", get(console_file))
         .method_not_allowed_fallback(no_such_method)
         .route_layer(from_fn(headers::check));
     // The fallback would forward these paths too. Registering them gives requests their route's label and permission.
@@ -52,11 +59,16 @@ async fn observe(State(gateway): State<Arc<Gateway>>, request: Request, next: Ne
     measure(&server.environment, &server.metrics, route, request, next).await
 }
 
-/// Middleware that rejects cross-site requests, and sets the principal header on all other requests.
-async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Result<Response, ApiError> {
-    origin_check::check(&request, origin_check::Recipient::Gateway, &[], |_| false)?;
-    identify(&gateway, &mut request)?;
-    Ok(next.run(request).await)
+/// Middleware that rejects cross-site requests, sets the principal header on all other requests, and confines the response.
+async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Response {
+    let confinement = Confinement::of(request.uri().path(), request.headers());
+    let checked = origin_check::check(&request, origin_check::Recipient::Gateway, &[], |_| false);
+    let mut response = match checked.and_then(|()| identify(&gateway, &mut request)) {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
+    };
+    confinement.apply(response.headers_mut());
+    response
 }
 
 /// Replaces the client's principal header with the principal that the gateway has verified.
@@ -92,6 +104,18 @@ async fn forward(State(gateway): State<Arc<Gateway>>, request: Request) -> Resul
     }
     debug_assert!(request.headers().contains_key(PRINCIPAL_HEADER));
     proxy::request(&gateway.server.environment, request, gateway.connect()).await
+}
+
+async fn console_page(State(gateway): State<Arc<Gateway>>, headers: HeaderMap) -> Result<Response, ApiError> {
+    console::serve(&gateway.workers, console::INDEX, &headers).await
+}
+
+async fn console_file(
+    State(gateway): State<Arc<Gateway>>,
+    UrlPath(name): UrlPath<String>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    console::serve(&gateway.workers, &name, &headers).await
 }
 
 /// Returns the reason why the gateway is not ready, if any.

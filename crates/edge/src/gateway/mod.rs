@@ -20,6 +20,7 @@ use crate::limits::Limits;
 use crate::routing::proxy::Upstream;
 use crate::server::connection::ConnectionContext;
 use crate::server::listener::{self, EdgeHandle, Server};
+use crate::server::workers::Workers;
 
 /// The source from which a gateway learns where to forward requests.
 pub trait ClusterLocator: Send + Sync {
@@ -67,6 +68,7 @@ pub fn serve(
     let server = Server::new(environment, options.limits, &auth, options.binary);
     let handle = server.handle(listener.local_addr());
     let gateway = Arc::new(Gateway {
+        workers: Workers::new(server.environment.clone()),
         server: server.clone(),
         locator,
     });
@@ -78,6 +80,7 @@ pub fn serve(
 struct Gateway {
     server: Arc<Server>,
     locator: Arc<dyn ClusterLocator>,
+    workers: Workers,
 }
 
 impl Gateway {

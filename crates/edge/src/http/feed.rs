@@ -195,8 +195,8 @@ impl Weight {
     }
 }
 
-/// Parses the `q` parameter of a media range, in thousandths. A missing or invalid value counts as 1,000.
-fn thousandths(parameters: &str) -> u16 {
+/// Parses the `q` parameter of a media range or content coding, in thousandths. A missing or invalid value counts as 1,000.
+pub(crate) fn thousandths(parameters: &str) -> u16 {
     let weight = parameters.split(';').find_map(|parameter| {
         let (name, value) = parameter.split_once('=')?;
         name.trim().eq_ignore_ascii_case("q").then_some(value.trim())

@@ -12,6 +12,10 @@ use client::wire::Code;
 use super::media::{PLAIN_JSON, media_type};
 use crate::codes::ApiError;
 
+/// Marks a request that a node has forwarded. The receiver does not forward it again, which prevents a loop between two
+/// nodes that each consider the other the leader.
+pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
+
 /// The only patch format that `PATCH` routes implement (RFC 7396).
 const MERGE_PATCH: &str = "application/merge-patch+json";
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
@@ -52,8 +56,7 @@ fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Res
     }
     // `If-Modified-Since` must be ignored on a write (RFC 9110, section 13.1.3).
     let preconditions = [header::IF_MATCH, header::IF_UNMODIFIED_SINCE, header::IF_NONE_MATCH];
-    // Allow `If-None-Match` on reads, because caches use it to revalidate. The resource has no validator that could
-    // match, so the full response is correct.
+    // Allow `If-None-Match` on reads, because caches use it to revalidate. The full response is always correct.
     let unsupported = &preconditions[..if method.is_safe() { 2 } else { 3 }];
     match unsupported.iter().find(|name| headers.contains_key(*name)) {
         None => Ok(()),

@@ -16,14 +16,11 @@ use serde::de::DeserializeOwned;
 
 use super::proxy::{self, CLUSTER_HEADER, HOPS_HEADER};
 use crate::codes::ApiError;
+pub(crate) use crate::http::headers::FORWARDED_HEADER;
 use crate::http::json;
 use crate::principal::{PRINCIPAL_HEADER, principal_of};
 use crate::telemetry::routes::TRACE_REQUESTED_BY_NODE;
 use crate::telemetry::{Parent, RequestTimings};
-
-/// Marks a request that a node has forwarded. The receiver does not forward it again, which prevents a loop between two
-/// nodes that each consider the other the leader.
-pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
 
 /// A buffered HTTP write request that can be handled locally or forwarded.
 #[derive(Clone)]

@@ -18,6 +18,7 @@ use machine::{
 use tracing::debug;
 
 use super::forward::{self, Destination, Forward, Forwarded};
+use crate::activity::data_requests::DataRequests;
 use crate::codes::ApiError;
 use crate::http::INDEX_HEADER;
 use crate::limits::{self, Limits};
@@ -35,6 +36,7 @@ pub(crate) struct Router {
     held: Arc<Semaphore>,
     pub(super) hold_max: Duration,
     pub observer: Arc<Observer>,
+    pub data_requests: Arc<DataRequests>,
 }
 
 /// A write that is being routed.
@@ -102,6 +104,7 @@ impl RetryState {
 impl Router {
     pub fn new(environment: Environment, cluster: Arc<dyn Cluster>, limits: &Limits, observer: Arc<Observer>) -> Self {
         Router {
+            data_requests: Arc::new(DataRequests::new(environment.clock.now())),
             environment,
             cluster,
             held: Arc::new(Semaphore::new(limits.held_bytes_max.min(Semaphore::MAX_PERMITS))),

@@ -12,7 +12,8 @@ use crate::routing::proxy::{self, CLUSTER_HEADER, Upstream};
 use crate::routing::router::Router;
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 19] = [
+const LOCAL_PATHS: [&str; 20] = [
+    "activity",
     "copies",
     "docs",
     "entries",
@@ -37,6 +38,10 @@ const LOCAL_PATHS: [&str; 19] = [
 /// Returns whether requests for this path are forwarded to the successor.
 pub(crate) fn handles(target: &str) -> bool {
     let path = target.split('?').next().unwrap_or_default();
+    // An operator must be able to check a permission while the successor is down, or while no cluster serves.
+    if path == "/v1/access/allowed" {
+        return false;
+    }
     let mut parts = path.split('/').skip(1);
     parts.next() == Some("v1") && parts.next().is_some_and(|part| !LOCAL_PATHS.contains(&part))
 }
@@ -123,6 +128,7 @@ mod tests {
             "/v1/apps/ledger/commands/open",
             "/v1/collections/books?limit=1",
             "/v1/streams/ledger.transfers",
+            "/v1/access",
             "/v1/changes",
             "/v1/made-up-later",
         ] {
@@ -131,7 +137,10 @@ mod tests {
         for path in [
             "/",
             "/healthz",
+            "/ui/console.js",
             "/v1",
+            "/v1/access/allowed?right=see",
+            "/v1/activity",
             "/v1/health",
             "/v1/status",
             "/v1/members/b",

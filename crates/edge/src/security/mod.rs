@@ -2,9 +2,11 @@
 //! checks of credentials and quotas that all protocols share are in [`crate::authenticator`].
 
 pub(crate) mod access;
+pub(crate) mod allowed;
 pub(crate) mod audit;
 pub(crate) mod authenticate;
 pub(crate) mod authorize;
+pub(crate) mod confinement;
 pub(crate) mod origin_check;
 pub(crate) mod revocation;
 pub(crate) mod roles;

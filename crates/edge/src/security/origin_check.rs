@@ -7,9 +7,10 @@ use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
+use super::confinement::Confinement;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::service::Api;
@@ -29,15 +30,21 @@ pub(crate) enum Recipient {
     Gateway,
 }
 
-/// Middleware that rejects browser requests that another site initiated.
-pub(crate) async fn guard(api: Api, request: Request, next: Next) -> Result<Response, ApiError> {
+/// Middleware that rejects browser requests that another site initiated, and confines every response.
+pub(crate) async fn guard(api: Api, request: Request, next: Next) -> Response {
     let is_node = |host: &str| {
         let catalog = api.cluster.catalog();
         let mut nodes = catalog.cluster.nodes.values();
         nodes.any(|node| is_host_of(host, &node.http_address))
     };
-    check(&request, Recipient::Node, &api.allowed_hosts, is_node)?;
-    Ok(next.run(request).await)
+    let confinement = Confinement::of(request.uri().path(), request.headers());
+    let checked = check(&request, Recipient::Node, &api.allowed_hosts, is_node);
+    let mut response = match checked {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
+    };
+    confinement.apply(response.headers_mut());
+    response
 }
 
 /// Validates a request's origin. See [`OriginInfo::check`] for the parameters.

@@ -169,7 +169,8 @@ pub(crate) fn is_operator_path(path: &str) -> bool {
         ["healthz" | "readyz" | "metrics"]
         | [
             "v1",
-            "status" | "health" | "members" | "level" | "apps" | "changes" | "consumers" | "streams" | "traces",
+            "status" | "health" | "activity" | "members" | "level" | "apps" | "changes" | "consumers" | "streams"
+            | "traces",
         ]
         | ["v1", "apps" | "changes", _] => true,
         ["v1", "changes", _, step] => *step != "watch",
@@ -254,6 +255,7 @@ mod tests {
             "/metrics",
             "/v1/status",
             "/v1/health",
+            "/v1/activity",
             "/v1/changes/5",
             "/v1/changes/5/abort",
         ] {

@@ -11,7 +11,9 @@ use environment::Environment;
 use tracing::{Instrument, debug, debug_span};
 
 use super::{CompletedCommand, EdgeMetrics, Observer, Parent, RequestTimings};
+use crate::activity::data_requests::{self, DataRequests};
 use crate::http::date::http_date;
+use crate::http::headers::FORWARDED_HEADER;
 use crate::http::index_of;
 
 /// The media type of the Prometheus text format.
@@ -26,11 +28,17 @@ pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
 const COMMANDS: &str = "/commands";
 
 /// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
-pub(crate) async fn observe(State(observer): State<Arc<Observer>>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn observe(
+    State((observer, data_requests)): State<(Arc<Observer>, Arc<DataRequests>)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let route = route_label(matched.as_ref());
     let is_command = request.method() == Method::POST && route.contains(COMMANDS);
     let names = is_command.then(|| names_of(request.uri().path()));
+    // A forwarded request is counted by the node that received it from the client.
+    let is_data_request = data_requests::is_data_route(route) && !request.headers().contains_key(FORWARDED_HEADER);
     let requester = TraceRequester::of(request.headers());
     let parent = Parent::of(request.headers());
     let timings = Arc::new(RequestTimings::new(
@@ -42,6 +50,9 @@ pub(crate) async fn observe(State(observer): State<Arc<Observer>>, mut request: 
 
     let mut response = measure(&observer.environment, &observer.metrics, route, request, next).await;
 
+    if is_data_request {
+        data_requests.record([response.status().as_u16()], observer.now() - timings.received);
+    }
     let epoch = observer.cluster.catalog().epoch();
     if epoch > 1 {
         response.headers_mut().insert(EPOCH, HeaderValue::from(epoch));

@@ -244,7 +244,7 @@ async fn docs_are_served_without_external_resources() {
     );
     let mut files = vec![page.text()];
     for file in ["page.js", "page.css"] {
-        assert!(page.text().contains(&format!("/v1/docs/{file}")));
+        assert!(page.text().contains(&format!("=\"docs/{file}\"")));
         let response = served.http.get(&format!("/v1/docs/{file}")).await;
         assert_eq!(response.status, 200);
         files.push(response.text());

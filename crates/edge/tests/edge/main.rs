@@ -7,6 +7,7 @@ mod broker;
 mod changes;
 mod collections;
 mod commands;
+mod console;
 mod consumers;
 mod copies;
 mod cross_site;

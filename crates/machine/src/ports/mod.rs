@@ -19,7 +19,9 @@ pub use commands::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, Forwarding, StageTimes, SubmitError, TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
-pub use overview::{MemberStatus, NotReady, Overview, PeerReport, Problem, ProblemKind, Role, Status, TimerBacklog};
+pub use overview::{
+    CommandCounts, MemberStatus, NotReady, Overview, PeerReport, Problem, ProblemKind, Role, Status, TimerBacklog,
+};
 pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};

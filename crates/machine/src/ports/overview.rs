@@ -168,6 +168,16 @@ pub struct TimerBacklog {
     pub lag_ms: u64,
 }
 
+/// The commands that a node has applied since it started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct CommandCounts {
+    /// The number of commands, whatever their outcome.
+    pub total: u64,
+    /// The number of commands whose outcome is [`crate::Outcome::Failed`].
+    pub failed: u64,
+}
+
 /// The reason why a node's own state keeps it from serving requests. It displays as a message for an operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
@@ -201,6 +211,10 @@ pub trait Overview: Send + Sync {
     /// Returns the backlog in this node's state. The default is for implementations that hold no state.
     fn timer_backlog(&self) -> TimerBacklog {
         TimerBacklog::default()
+    }
+    /// Returns the counts of applied commands. The default is for implementations that hold no state.
+    fn command_counts(&self) -> CommandCounts {
+        CommandCounts::default()
     }
     /// Checks that this node's own state allows it to serve requests, and that the node is a voter unless it is meant
     /// to remain a learner. Does not check that a leader is reachable.

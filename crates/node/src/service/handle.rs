@@ -668,6 +668,13 @@ impl Overview for Handle {
         })
     }
 
+    fn command_counts(&self) -> machine::CommandCounts {
+        let (apply, mut counts) = (&self.metrics.apply, machine::CommandCounts::default());
+        counts.failed = apply.failed.iter().map(environment::metrics::Counter::get).sum();
+        counts.total = counts.failed + apply.applied.get() + apply.refused.get() + apply.session_expired.get();
+        counts
+    }
+
     fn readiness(&self) -> Pending<'_, Result<(), machine::NotReady>> {
         Box::pin(async { readiness::obstacle(self).await.map_or(Ok(()), Err) })
     }

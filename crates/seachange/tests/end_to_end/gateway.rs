@@ -184,6 +184,8 @@ struct MockState {
     /// Whether connections are closed before their TLS handshake.
     is_down: bool,
     lacks_quorum: bool,
+    /// The address of the last known leader, if it is another node.
+    leader: Option<String>,
     closed_connections: usize,
 }
 
@@ -239,6 +241,7 @@ impl MockNode {
         let head = connection.head().await?;
         let (cluster, successor) = (format!("{CLUSTER:016x}"), state.lock().successor.clone());
         let lacks_quorum = state.lock().lacks_quorum;
+        let leader = state.lock().leader.clone().unwrap_or_else(|| address.to_owned());
         let body = match head.line.split(' ').nth(1) {
             // This read needs a quorum, but the status does not.
             Some("/v1/handover") if lacks_quorum => {
@@ -255,7 +258,11 @@ impl MockNode {
             }),
             Some("/v1/status") => json!({
                 "node": 1, "name": "a", "cluster": cluster, "binary": "0", "role": "leader", "term": 1, "leader": 1,
-                "leader_http": address, "last": 1, "committed": 1, "applied": 1, "digest": "", "level": 1, "members": [],
+                "leader_http": leader, "last": 1, "committed": 1, "applied": 1, "digest": "", "level": 1,
+                "members": [{
+                    "node": 1, "name": "a", "http_address": address, "peer_address": "", "voter": true, "leader": false,
+                    "binary": "0",
+                }],
             }),
             Some(_) => return Ok(Some((head, connection))),
             None => return Ok(None),
@@ -567,6 +574,48 @@ async fn paths_outside_v1_are_handled_locally() {
     ] {
         assert!(gateway.has_metric(line).await, "{line}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_is_served_without_the_cluster() {
+    let gateway = Fixture::start(&[]).await;
+    gateway.node.state.lock().is_down = true;
+    for request in ["GET /", "GET /ui"] {
+        let (head, _) = gateway.call(request, "accept: text/html").await;
+        assert_eq!(head.values("location"), ["ui/"]);
+    }
+    for request in ["GET /ui/", "GET /ui/icon.svg"] {
+        let (head, _) = gateway.call(request, "").await;
+        assert_eq!((head.status(), head.values("x-frame-options")), (200, vec!["DENY"]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn relayed_files_cannot_run_in_browsers() {
+    let mut gateway = Fixture::start(&[]).await;
+    let mut client = gateway
+        .send("GET /v1/collections/files/documents/a", "sec-fetch-dest: script")
+        .await;
+    let (_, mut upstream) = gateway.node.accept().await;
+    upstream
+        .write("HTTP/1.1 200 OK\r\ncontent-type: text/javascript\r\ncontent-length: 0\r\n\r\n")
+        .await;
+    let (head, _) = client.response().await;
+    assert_eq!(head.values("content-type"), ["application/octet-stream"]);
+    assert_eq!(head.values("content-security-policy"), ["sandbox; default-src 'none'"]);
+    assert_eq!(head.values("x-content-type-options"), ["nosniff"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_quorum_prefers_the_responding_node() {
+    let (node, former_leader) = (MockNode::start(None).await, MockNode::start(None).await);
+    former_leader.state.lock().lacks_quorum = true;
+    node.state.lock().lacks_quorum = true;
+    node.state.lock().leader = Some(former_leader.address.clone());
+    former_leader.respond_with("former leader");
+    let mut gateway = Fixture::start_with(node, &[], real::environment());
+    std::mem::replace(&mut gateway.node, MockNode::start(None).await).respond_with("responder");
+    assert_eq!(gateway.call("GET /v1/members", "").await.1, "responder");
 }
 
 #[tokio::test(flavor = "multi_thread")]

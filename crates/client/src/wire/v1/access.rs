@@ -76,6 +76,23 @@ pub struct AccessCheck {
     pub holder: Option<String>,
 }
 
+/// The response to `GET /v1/access/allowed`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct AccessAllowed {
+    /// Whether the caller has the permission, or credentials are not required.
+    pub allowed: bool,
+}
+
+impl AccessAllowed {
+    /// Returns a response.
+    #[must_use]
+    pub fn new(allowed: bool) -> AccessAllowed {
+        AccessAllowed { allowed }
+    }
+}
+
 /// The response to `GET /v1/access/refused`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

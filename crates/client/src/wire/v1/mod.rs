@@ -1,6 +1,7 @@
 //! Version 1 of the public API: the JSON bodies under `/v1`.
 
 mod access;
+mod activity;
 mod application;
 mod batch;
 mod blob;
@@ -49,9 +50,10 @@ mod trace;
 mod watch;
 
 pub use access::{
-    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
-    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
+    AccessAllowed, AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest,
+    RefusedList, RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
 };
+pub use activity::{Activity, ActivityCounters, LatencyBucket, MemberActivity};
 pub use application::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, CodeSource, CommandUsage, ConsumerUsage,
     IndexRecord, ModuleStored, MoveRecord, RemovalRequest, RemovedAt, TablePurged, UsageList, VersionInfo,

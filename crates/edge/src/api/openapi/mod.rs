@@ -54,7 +54,7 @@ const TAGS: [(&str, &str); 11] = [
     ("health", "Health checks for load balancers and supervisors."),
     (
         "about",
-        "The API's OpenAPI description, error codes and interactive reference.",
+        "The API's OpenAPI description, error codes and interactive reference, and the web console.",
     ),
 ];
 

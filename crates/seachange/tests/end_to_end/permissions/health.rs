@@ -1,4 +1,4 @@
-//! The credentials with which `GET /v1/health` queries the members, and the data that it reveals.
+//! The credentials with which `GET /v1/health` and `GET /v1/activity` query the members, and the data that they reveal.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -33,6 +33,33 @@ async fn members_are_queried_with_the_callers_token() {
     };
     node.add("gateway", &[]).await;
     assert_all_measured(&health(&node, "gateway").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_works_without_quorum() {
+    let mut node = Secured::secure(cluster(2).await.0).await;
+    node.add("reader", &[]).await;
+    let page =
+        request("PUT", "/v1/collections/files/documents/a", "alert(1)").header("content-type", "text/javascript");
+    assert!(node.send(ADMIN, page).await.status < 300);
+    let script = request("GET", "/v1/collections/files/documents/a", "").header("sec-fetch-dest", "script");
+    let script = node.send("reader", script).await;
+    assert_eq!(script.headers["content-type"], "application/octet-stream");
+
+    let has_applied = |member: &Value| member["counters"]["commands"].as_u64() > Some(0);
+    let have_applied = |activity: &Value| has_applied(&activity["members"][0]) && has_applied(&activity["members"][1]);
+    node.wait_until("/v1/activity", have_applied).await;
+
+    node.cluster.kill(1).unwrap();
+    let get = async |path: &str| {
+        let response = node.send("reader", request("GET", path, "")).await;
+        assert_eq!(response.status, 200, "{path}: {}", text(&response));
+        response.json::<Value>().unwrap()
+    };
+    get("/v1/status").await;
+    assert_eq!(get("/v1/activity").await["members"][1]["counters"], Value::Null);
+    assert_eq!(get("/v1/access/allowed?right=read+a+b").await["allowed"], true);
+    assert_eq!(get("/v1/access/allowed?right=operate").await["allowed"], false);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 //! security policy allows requests only to the node that served it.
 
 use axum::http::{HeaderName, HeaderValue, header};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
 use crate::codes::ApiError;
@@ -17,17 +17,6 @@ const SCRIPT: &str = include_str!("page.js");
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-
-/// Redirect to the API reference
-///
-/// Redirects a browser that opens the node's address to `/v1/docs`.
-#[utoipa::path(
-    get, path = "/", tag = "about", operation_id = "start",
-    responses((status = 307, description = "A redirect to /v1/docs."), AnyProblems),
-)]
-pub(crate) async fn start() -> Redirect {
-    Redirect::temporary("/v1/docs")
-}
 
 /// Show the interactive API reference
 #[utoipa::path(
@@ -56,10 +45,9 @@ pub(crate) async fn file(UrlPath(name): UrlPath<String>) -> Result<Response, Api
 }
 
 fn asset(media_type: &'static str, text: &'static str) -> Response {
-    let headers: [(HeaderName, HeaderValue); 5] = [
+    let headers: [(HeaderName, HeaderValue); 4] = [
         (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
-        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
         // Browsers must revalidate the assets, because an upgrade of the node can change them.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),

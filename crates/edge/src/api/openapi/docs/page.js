@@ -1,6 +1,9 @@
 // Reads the description of the API from the node that served this page, shows it, and sends what is asked.
 'use strict';
 
+// The URL to which API paths are appended. It includes the path prefix of a reverse proxy.
+const root = location.origin + location.pathname.replace(/\/v1\/docs$/, '');
+
 const at = (id) => document.getElementById(id);
 
 /** An element with attributes and children; text is only ever text. */
@@ -174,7 +177,7 @@ function showTry(path, method, operation, parameters) {
       method === 'get' ? undefined : `-X ${method.toUpperCase()}`,
       ...Object.entries(headers).map(([name, value]) => `-H ${quote(`${name}: ${value}`)}`),
       isBytes ? '--data-binary @FILE' : body?.value ? `--data-binary ${quote(body.value)}` : undefined,
-      quote(location.origin + target)];
+      quote(root + target)];
     curl.textContent = words.filter(Boolean).join(' ');
   };
 
@@ -195,7 +198,7 @@ function showTry(path, method, operation, parameters) {
     let text = '';
     try {
       const payload = !content ? undefined : isBytes ? body.files[0] : body.value || undefined;
-      const answer = await fetch(target, { method: method.toUpperCase(), headers, body: payload, signal: abort.signal, redirect: 'manual' });
+      const answer = await fetch(root + target, { method: method.toUpperCase(), headers, body: payload, signal: abort.signal, redirect: 'manual' });
       const kind = answer.ok ? 'good' : 'bad';
       head.append(make('span', { class: `status ${kind}` }, answer.type === 'opaqueredirect' ? 'redirected' : `${answer.status} ${answer.statusText}`),
         make('span', { class: 'mono' }, answer.headers.get('content-type') ?? ''), took);
@@ -278,7 +281,7 @@ function find(text) {
 
 async function showNode() {
   try {
-    const status = await (await fetch('/v1/status')).json();
+    const status = await (await fetch(`${root}/v1/status`)).json();
     const leader = status.members.find((member) => member.leader);
     at('node').textContent = `You are at node ${status.name} (${status.role}) of cluster ${status.cluster}. ` +
       (leader ? `${leader.name} leads ${status.members.length === 1 ? 'it alone' : `${status.members.length} members`} in term ${status.term}; ${status.applied} entries applied.`
@@ -291,7 +294,7 @@ async function showNode() {
 
 async function begin() {
   const [description, { errors }] = await Promise.all(
-    ['/v1/openapi.json', '/v1/errors'].map(async (target) => (await fetch(target)).json()));
+    ['/v1/openapi.json', '/v1/errors'].map(async (target) => (await fetch(root + target)).json()));
   api = description;
   at('version').textContent = api.info.version;
   at('intro').append(...prose(api.info.description));

@@ -1,0 +1,90 @@
+//! `GET /v1/activity`: the counters from which the console draws its charts.
+
+pub(crate) mod data_requests;
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::HeaderMap;
+use client::wire::{Activity, ActivityCounters, MemberActivity};
+use client::{Http, HttpRequest, Options};
+use machine::{Catalog, NodeId, Status};
+use serde::Deserialize;
+
+use crate::cluster::health::forwarded_credentials;
+use crate::cluster::status::{HealthHeaders, NO_STORE};
+use crate::http::error_sets::AnyProblems;
+use crate::http::extract::{Parameters, UrlQuery};
+use crate::routing::proxy::CLUSTER_HEADER;
+use crate::service::Api;
+
+/// The timeout for another member's counters. It allows a client to poll every second while members are down.
+const MEMBER_TIME_MAX: Duration = Duration::from_millis(700);
+
+#[derive(Deserialize)]
+pub(crate) struct ActivityParameters {
+    #[serde(default)]
+    local: bool,
+}
+
+impl Parameters for ActivityParameters {
+    const NAMES: &'static [&'static str] = &["local"];
+}
+
+/// Get the members' command and request counters
+///
+/// Returns cumulative counters from which a client can compute throughput, error rates and latency percentiles. The route
+/// is cheap enough to poll every second. It needs no leader or quorum, and waits at most 700 ms for the other members.
+#[utoipa::path(
+    get, path = "/v1/activity", tag = "cluster", operation_id = "show_activity",
+    params(("local" = Option<bool>, Query, description = "Return only the node that receives the request.")),
+    responses((status = 200, description = "The counters of each member.", body = Activity), AnyProblems),
+)]
+pub(crate) async fn show(
+    api: Api,
+    UrlQuery(parameters): UrlQuery<ActivityParameters>,
+    headers: HeaderMap,
+) -> (HealthHeaders, Json<Activity>) {
+    let (status, catalog) = (api.cluster.status(), api.cluster.catalog());
+    let time_ms = api.environment.clock.wall_ms();
+    let nodes = if parameters.local {
+        vec![status.node]
+    } else {
+        status.members.iter().map(|member| member.node).collect()
+    };
+    let (api, status, catalog, headers) = (&api, &status, &*catalog, &headers);
+    let members = nodes.into_iter().map(|node| async move {
+        let counters = if node == status.node {
+            Some(own_counters(api, status))
+        } else {
+            member_counters(api, catalog, node, headers).await
+        };
+        MemberActivity::new(node.0, catalog.node_name(node), counters)
+    });
+    let members = futures::future::join_all(members).await;
+    (NO_STORE, Json(Activity::new(time_ms, members)))
+}
+
+fn own_counters(api: &Api, status: &Status) -> ActivityCounters {
+    let commands = api.cluster.command_counts();
+    let mut counters = api.router.data_requests.read(api.environment.clock.now());
+    counters.term = status.term.0;
+    counters.commands = commands.total;
+    counters.command_failures = commands.failed;
+    counters
+}
+
+/// Queries another member on behalf of the caller, whose credentials go only to the address in this node's catalog.
+async fn member_counters(api: &Api, catalog: &Catalog, node: NodeId, headers: &HeaderMap) -> Option<ActivityCounters> {
+    let address = &catalog.cluster.nodes.get(&node)?.http_address;
+    let options = Options::new([address]).named("node").deadline(MEMBER_TIME_MAX);
+    let http = Http::new(api.environment.clone(), options).ok()?;
+    let mut request = HttpRequest::get("/v1/activity?local=true");
+    request.headers = forwarded_credentials(headers);
+    // Another node may have the member's address now. It rejects this header if it belongs to another cluster.
+    let cluster = (CLUSTER_HEADER.to_string(), catalog.cluster.id.name());
+    request.headers.push(cluster);
+    let activity: Activity = http.send_once(&request).await.ok()?.json().ok()?;
+    let member = activity.members.into_iter().find(|member| member.node == node.0)?;
+    member.counters
+}
