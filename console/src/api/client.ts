@@ -8,7 +8,8 @@ import type { Method, Path, Reply, Request, RequestOptions } from "./types";
 const READ_TIMEOUT_MS = 15_000;
 const WRITE_TIMEOUT_MS = 60_000;
 
-type Values = Record<string, string | number | boolean | null | undefined>;
+type Value = string | number | boolean | Uint8Array;
+type Values = Record<string, Value | null | undefined>;
 
 interface UntypedRequest extends RequestOptions {
   path?: Values;
@@ -23,18 +24,28 @@ export interface RawResponse {
   text(): string;
 }
 
+/** Percent-encodes a parameter. Pass bytes for a key that may not be UTF-8. */
+function encode(value: Value): string {
+  if (!(value instanceof Uint8Array)) {
+    return encodeURIComponent(value);
+  }
+  const escape = (byte: number): string =>
+    byte < 0x80 ? encodeURIComponent(String.fromCharCode(byte)) : `%${byte.toString(16)}`;
+  return Array.from(value, escape).join("");
+}
+
 /** Returns the URL of an API path. The console is at `PREFIX/ui/`, and the API at `PREFIX/v1/`. */
 export function apiUrl(template: string, path: Values = {}, query: Values = {}): string {
   const filled = template.replace(/\{(\w+)\}/g, (_match, name: string) => {
-    const segment = String(path[name] ?? "");
+    const segment = encode(path[name] ?? "");
     // A browser resolves these segments even if they are percent-encoded, so the request would reach another route.
     if (["", ".", ".."].includes(segment)) {
       throw new ApiError("malformed", 0, `A browser cannot send the ${name} "${segment}" in a URL. Use the CLI.`);
     }
-    return encodeURIComponent(segment);
+    return segment;
   });
   const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined || value === null ? [] : [`${name}=${encodeURIComponent(value)}`],
+    value === undefined || value === null ? [] : [`${name}=${encode(value)}`],
   );
   return `..${filled}${pairs.length > 0 ? "?" : ""}${pairs.join("&")}`;
 }
