@@ -1,20 +1,24 @@
 import { useMemo } from "react";
+import { endingEvent, switchEvent } from "../api/changeEvents";
 import { useAllChanges } from "../api/cluster";
 import type { Schemas } from "../api/types";
 import { formatCount } from "../format";
 import { useHistory, type Marker } from "./history";
 
+const SWITCH_LABELS = new Map([
+  ["level", "Level raise"],
+  ["members", "Membership change"],
+  ["security", "TLS change"],
+  ["takeover", "Takeover"],
+]);
+
 function markersOf(change: Schemas["AnyChange"]): Marker[] {
-  const markers: Marker[] = [];
-  const switched = change.history.find((event) => event.index === change.switch_index);
-  if (switched) {
-    markers.push({ timeMs: switched.time_ms, label: `Switch at ${formatCount(switched.index)}`, kind: "switch" });
-  }
-  const last = change.history.at(-1);
-  if (last && change.stage === "reverted") {
-    markers.push({ timeMs: last.time_ms, label: `Revert at ${formatCount(last.index)}`, kind: "revert" });
-  }
-  return markers;
+  const markerAt = (event: Schemas["ChangeEvent"] | undefined, label: string, kind: Marker["kind"]): Marker[] =>
+    event ? [{ timeMs: event.time_ms, label: `${label} at ${formatCount(event.index)}`, kind }] : [];
+  return [
+    ...markerAt(switchEvent(change), SWITCH_LABELS.get(change.kind) ?? "Switch", "switch"),
+    ...markerAt(change.stage === "reverted" ? endingEvent(change) : undefined, "Revert", "revert"),
+  ];
 }
 
 /** Returns the switches and reverts of all changes, and the observed elections, ordered by time. */

@@ -1,0 +1,92 @@
+/** A change of any kind, and its description. */
+
+import type { Schemas } from "../../api/types";
+import { sentence } from "../../format";
+
+type AnyChange = Schemas["AnyChange"];
+
+export interface Change extends AnyChange {
+  /** The details of an application change, once they are loaded. */
+  upgrade?: Schemas["ChangeRecord"];
+  /** The application of `upgrade`. It is absent while it loads, and after an aborted installation. */
+  app?: Schemas["ApplicationInfo"];
+}
+
+const KIND_LABELS = new Map([
+  ["application", "Application"],
+  ["members", "Membership"],
+  ["level", "Level"],
+  ["security", "Security"],
+  ["migration", "Migration"],
+  ["takeover", "Takeover"],
+]);
+
+export const KINDS = [...KIND_LABELS.keys()];
+
+export function kindLabel(kind: string): string {
+  return KIND_LABELS.get(kind) ?? sentence(kind);
+}
+
+export function titleOf({ kind, subject, history }: Change): string {
+  switch (kind) {
+    case "application": {
+      const upgrade = /^(\S+) from version \d+ to (\d+)$/.exec(subject);
+      return upgrade ? `Upgrade ${upgrade[1]} to version ${upgrade[2]}` : `Install ${subject}`;
+    }
+    case "members": {
+      // The subject has only the nodes' ids, but the first event has their names.
+      const plan = /^planned: (\w+ \S.*)/s.exec(history[0]?.what ?? "")?.[1];
+      return plan === undefined ? `Change ${subject}` : sentence(plan);
+    }
+    case "level":
+      return `Raise ${subject}`;
+    case "migration":
+      return `Migrate ${subject}`;
+    case "takeover":
+      return `Take over ${subject}`;
+    default:
+      return sentence(subject) || kindLabel(kind);
+  }
+}
+
+export function isBeforeSwitch({ stage }: Change): boolean {
+  return stage === "preparing" || stage === "ready";
+}
+
+export function hasBlocker({ blockers }: Change, ...codes: string[]): boolean {
+  return blockers.some(({ code }) => codes.includes(code ?? ""));
+}
+
+/** Returns the grant that the steps of a change require. */
+export function permissionOf({ kind, upgrade }: Change): string {
+  if (upgrade) {
+    return `change ${upgrade.application}`;
+  }
+  return kind === "security" ? "administer" : "operate";
+}
+
+/** Returns the section of the console that manages the change's subject. */
+export function homeOf({ id, kind, upgrade }: Change): { label: string; to: string } | undefined {
+  switch (kind) {
+    case "application":
+      return upgrade && { label: upgrade.application, to: `/applications/${encodeURIComponent(upgrade.application)}` };
+    case "members":
+    case "level":
+      return { label: "Members", to: "/members" };
+    case "security":
+      return { label: "Security", to: "/security" };
+    case "migration":
+    case "takeover":
+      return { label: "Migration", to: `/migration/${id}` };
+    default:
+      return undefined;
+  }
+}
+
+export function versionOf({ app }: Change, version: number | null | undefined): Schemas["VersionInfo"] | undefined {
+  return app?.versions.find(({ manifest }) => manifest.version === version);
+}
+
+export function movesOf({ id, app }: Change): Schemas["MoveRecord"][] {
+  return app?.moves?.filter((move) => move.change === id) ?? [];
+}
