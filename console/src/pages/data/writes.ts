@@ -1,0 +1,46 @@
+/** Conditional writes of documents. They use the bulk route, because a path cannot contain the id `.` or `..`. */
+
+import { api } from "../../api/client";
+import type { Schemas } from "../../api/types";
+import { cli, shellCommand } from "../../format/shell";
+import { compact, syntaxError } from "./jsonText";
+import { DOCUMENTS } from "./source";
+
+/** The longest document that is shown as part of a command. */
+const INLINE_MAX = 2000;
+
+export type Write = Omit<Schemas["DocumentWrite"], "document">;
+
+export function writePermission(collection: string): string {
+  return `send ${DOCUMENTS} write.${collection}`;
+}
+
+/** Returns the text of a request before and after its document. */
+function envelope(write: object, hasDocument: boolean): [string, string] {
+  return [`{"writes":[${JSON.stringify(write).slice(0, -1)}${hasDocument ? ',"document":' : ""}`, "}]}"];
+}
+
+/** Sends a write with `json` exactly as it is, and returns the document's id. */
+export async function sendWrite(collection: string, write: Write, json?: string): Promise<string> {
+  // Text that is not a single value could add members to the request.
+  const error = json === undefined ? undefined : syntaxError(json);
+  if (error !== undefined) {
+    throw new Error(error);
+  }
+  const [before, after] = envelope(write, json !== undefined);
+  const [written] = await api.post("/v1/collections/{collection}/bulk", {
+    path: { collection },
+    headers: { "content-type": "application/json" },
+    body: new Blob([before, json ?? "", after]),
+  });
+  return written?.id ?? "";
+}
+
+export function writeCommand(collection: string, write: Write, json?: string): string {
+  const [before, after] = envelope({ collection, ...write }, json !== undefined);
+  if (json === undefined || (json.length <= INLINE_MAX && syntaxError(json) === undefined)) {
+    return cli("send", DOCUMENTS, "write", before + compact(json ?? "") + after);
+  }
+  const parts = [shellCommand("printf", "%s", before), "cat document.json", shellCommand("printf", "%s", after)];
+  return `{ ${parts.join("; ")}; } | ${cli("send", DOCUMENTS, "write", "--bytes", "-")}`;
+}
