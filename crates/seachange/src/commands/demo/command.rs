@@ -9,7 +9,7 @@ use crate::cli::interrupt::{interrupted, unless_interrupted};
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
 use crate::commands::demo::local_cluster::LocalCluster;
-use crate::commands::demo::{self, side_by_side, tables};
+use crate::commands::demo::{self, REPORT_BUG, console, side_by_side, tables};
 
 /// The scenarios of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -26,9 +26,14 @@ pub enum Scene {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
+  seachange demo --console
   seachange demo --seconds 10
   seachange demo --scene tables --resources 100000
-  seachange demo --scene side-by-side --resources 100000")]
+  seachange demo --scene side-by-side --resources 100000
+
+With --console, standard output has the lines `Console: URL` and `Nodes: HOST:PORT,...` as soon as the cluster is running, and
+`Upgrade package: DIRECTORY` once the scenes have ended. The directory is in your home directory, and is deleted at exit.
+The demo's cluster listens only on loopback and has no TLS or authentication, so the credential options do not apply.")]
 pub struct Arguments {
     /// Scenario to run
     #[arg(long, value_enum, default_value_t = Scene::Versions)]
@@ -54,6 +59,15 @@ pub struct Arguments {
     /// Keep the cluster running until Ctrl-C, and print its addresses
     #[arg(long)]
     pub keep: bool,
+    /// Show the scene versions in the web console, and keep the cluster and its load running until Ctrl-C
+    #[arg(long, conflicts_with_all = ["seconds", "resources", "clients", "rows_per_second", "json", "keep"])]
+    pub console: bool,
+    /// Seconds between the steps of the scenes, with --console
+    #[arg(long, default_value_t = 10, value_parser = seconds_within::<0, 3600>, value_name = "N", requires = "console")]
+    pub pause: u32,
+    /// Skip the scenes, with --console: only start the cluster, its load and the sample data
+    #[arg(long, requires = "console", conflicts_with = "pause")]
+    pub no_scenes: bool,
 }
 
 impl Arguments {
@@ -62,6 +76,9 @@ impl Arguments {
     /// # Errors
     /// Fails if the demo cannot run, or if it finds a problem.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        if self.console {
+            return self.run_console(&environment).await;
+        }
         let length = Duration::from_secs(self.seconds.into());
         let (accounts, resources) = (self.accounts, self.resources);
         let plan = tables::Plan {
@@ -89,6 +106,19 @@ impl Arguments {
         }
     }
 
+    async fn run_console(self, environment: &Environment) -> anyhow::Result<()> {
+        if self.scene != Scene::Versions {
+            let remedy = "Omit --scene. To inspect the result of another scene, replace --console with --keep, and open \
+                 /ui/ at the address of a node.";
+            return Err(CliError::usage("--console supports only the scene versions", remedy).into());
+        }
+        let plan = console::Plan {
+            accounts: self.accounts,
+            pause: (!self.no_scenes).then(|| Duration::from_secs(self.pause.into())),
+        };
+        console::run(plan, environment).await
+    }
+
     async fn end(
         self,
         report: &impl serde::Serialize,
@@ -107,8 +137,7 @@ impl Arguments {
         if problems.is_empty() {
             return Ok(());
         }
-        let remedy = "This is a bug in Seachange: please report it, with this output.";
-        Err(CliError::failed(problems.join("; "), remedy).into())
+        Err(CliError::failed(problems.join("; "), REPORT_BUG).into())
     }
 }
 

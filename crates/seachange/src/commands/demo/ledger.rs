@@ -3,20 +3,27 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::load::Random;
 use crate::commands::apps::package::Package;
 
 /// The account into which ledger 2 pays fees.
 pub const FEES: &str = "fees";
+
+/// The modules of ledger 1, 2 and 3.
+pub(super) const MODULES: [&[u8]; 3] = [
+    include_bytes!("../../../../../apps/ledger-1/ledger.wasm"),
+    include_bytes!("../../../../../apps/ledger-2/ledger.wasm"),
+    include_bytes!("../../../../../apps/ledger-3/ledger.wasm"),
+];
+/// Maximum amount of a random transfer, in cents.
+const AMOUNT_MAX: u32 = 100;
 
 /// Returns the embedded package of ledger 1.
 ///
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_1() -> anyhow::Result<Package> {
-    Package::embedded(
-        include_str!("../../../../../apps/ledger-1/manifest.toml"),
-        include_bytes!("../../../../../apps/ledger-1/ledger.wasm"),
-    )
+    Package::embedded(include_str!("../../../../../apps/ledger-1/manifest.toml"), MODULES[0])
 }
 
 /// Returns the embedded package of ledger 2.
@@ -24,10 +31,7 @@ pub fn ledger_1() -> anyhow::Result<Package> {
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_2() -> anyhow::Result<Package> {
-    Package::embedded(
-        include_str!("../../../../../apps/ledger-2/manifest.toml"),
-        include_bytes!("../../../../../apps/ledger-2/ledger.wasm"),
-    )
+    Package::embedded(include_str!("../../../../../apps/ledger-2/manifest.toml"), MODULES[1])
 }
 
 /// Returns the embedded package of ledger 3, which deliberately traps on amounts that are a multiple of 13.
@@ -35,10 +39,7 @@ pub fn ledger_2() -> anyhow::Result<Package> {
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_3() -> anyhow::Result<Package> {
-    Package::embedded(
-        include_str!("../../../../../apps/ledger-3/manifest.toml"),
-        include_bytes!("../../../../../apps/ledger-3/ledger.wasm"),
-    )
+    Package::embedded(include_str!("../../../../../apps/ledger-3/manifest.toml"), MODULES[2])
 }
 
 /// Payload of `open`.
@@ -63,6 +64,13 @@ pub struct TransferCommand {
     pub to: String,
     /// Amount, in cents.
     pub amount: u32,
+}
+
+/// Returns the numbers of two distinct random accounts, and a random amount in cents.
+pub(super) fn random_transfer(accounts: u32, random: &mut Random) -> (u32, u32, u32) {
+    let from = random.below(accounts);
+    let to = (from + 1 + random.below(accounts - 1)) % accounts;
+    (from, to, 1 + random.below(AMOUNT_MAX))
 }
 
 /// An event of `ledger.transfers`.

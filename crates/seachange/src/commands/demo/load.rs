@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use client::Client;
-use client::wire::CommandOutcome;
+use client::wire::{CommandOutcome, CommandReply};
 use environment::channel::oneshot;
 use environment::{Environment, Instant};
 use rand::rngs::SmallRng;
@@ -31,6 +31,20 @@ pub enum End {
         /// Whether the command may have been applied nevertheless.
         unknown: bool,
     },
+}
+
+impl End {
+    pub fn of(result: &Result<CommandReply, client::Error>) -> End {
+        match result {
+            Ok(reply) => match reply.outcome {
+                CommandOutcome::Applied => End::Acknowledged { index: reply.index },
+                CommandOutcome::Refused => End::Refused,
+            },
+            Err(error) => End::Failed {
+                unknown: error.is_outcome_unknown(),
+            },
+        }
+    }
 }
 
 /// A running load. Each client returns a `T` when it stops.
@@ -205,21 +219,12 @@ impl Sender {
         let Ok(payload) = serde_json::to_vec(payload) else {
             return End::Failed { unknown: false };
         };
-        match self.client.submit(application, command, 1, payload).await {
-            Ok(reply) => {
-                self.record_acknowledgement(self.environment.clock.now());
-                match reply.outcome {
-                    CommandOutcome::Applied => End::Acknowledged { index: reply.index },
-                    CommandOutcome::Refused => End::Refused,
-                }
-            }
-            Err(error) => {
-                self.record_failures(1);
-                End::Failed {
-                    unknown: error.is_outcome_unknown(),
-                }
-            }
+        let result = self.client.submit(application, command, 1, payload).await;
+        match result {
+            Ok(_) => self.record_acknowledgement(self.environment.clock.now()),
+            Err(_) => self.record_failures(1),
         }
+        End::of(&result)
     }
 }
 

@@ -3,7 +3,9 @@
 
 pub mod acknowledgements;
 pub mod bench;
+mod broker;
 mod command;
+mod console;
 pub mod ledger;
 mod load;
 pub mod local_cluster;
@@ -40,6 +42,9 @@ const DOWN: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
 /// Number of rows requested per page.
 const ROWS_MAX: usize = 1000;
+
+/// The remedy for a failed verification.
+const REPORT_BUG: &str = "This is a bug in Seachange: please report it, with this output.";
 
 /// Starts a local cluster of `NODES` processes.
 async fn start(environment: &Environment) -> anyhow::Result<LocalCluster> {

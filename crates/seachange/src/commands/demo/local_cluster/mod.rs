@@ -55,6 +55,15 @@ impl LocalCluster {
         flags: &[&str],
         environment: Environment,
     ) -> anyhow::Result<LocalCluster> {
+        LocalCluster::start_each(program, &vec![flags.to_vec(); count], environment).await
+    }
+
+    /// Starts one node for each list of additional `serve` flags.
+    pub(super) async fn start_each(
+        program: &Path,
+        flags_by_node: &[Vec<&str>],
+        environment: Environment,
+    ) -> anyhow::Result<LocalCluster> {
         let directory = tempfile::Builder::new()
             .prefix("seachange-")
             .tempdir()
@@ -64,7 +73,7 @@ impl LocalCluster {
             environment,
             _directory: directory,
         };
-        for number in 0..count {
+        for (number, flags) in flags_by_node.iter().enumerate() {
             let join = cluster.nodes.first().map(|first| first.peer().to_owned());
             let node_directory = cluster.directory_of(number);
             let node = LocalNode::start(program, node_directory, join, flags, &cluster.environment).await?;

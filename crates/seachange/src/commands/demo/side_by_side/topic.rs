@@ -1,25 +1,21 @@
 //! An idempotent Kafka producer that is configured only with the first cluster's brokers, and the check of its records.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow};
 use client::Admin;
 use client::wire::TopicRequest;
-use environment::{Environment, timeout};
-use kafka::Call;
+use environment::Environment;
 use kafka::batch::{self, Batch};
 use kafka::messages::{Fetch, FetchPartition, InitProducerId, Metadata, Produce};
-use machine::kafka::{Code, KafkaError, Record, Sequenced};
+use machine::kafka::{KafkaError, Record, Sequenced};
 use machine::{Offset, TimeMs};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::commands::demo::broker::{accept, call};
 use crate::commands::demo::tables::report::WritesReport;
 
 /// The topic, which has one partition.
 const TOPIC: &str = "notices";
-/// The time limit for one request. It exceeds the time for which a cluster holds requests during a switch.
-const REQUEST_MAX: Duration = Duration::from_secs(10);
 /// The maximum size of a response to a fetch.
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -44,7 +40,7 @@ impl<'e> Topic<'e> {
             producer: 0,
             environment,
         };
-        let registered = topic.call(&topic.leader().await?, &InitProducerId::default()).await?;
+        let registered = call(environment, &topic.leader().await?, &InitProducerId::default()).await?;
         accept(registered.code)?;
         topic.producer = registered.producer.try_into()?;
         Ok(topic)
@@ -69,7 +65,7 @@ impl<'e> Topic<'e> {
             topics: vec![(TOPIC.to_owned(), vec![(0, batch)])],
             ..Produce::default()
         };
-        let response = self.call(&self.leader().await?, &request).await?;
+        let response = call(self.environment, &self.leader().await?, &request).await?;
         let produced = response.topics.iter().flat_map(|(_, partitions)| partitions).next();
         accept(produced.context("the response names no partition")?.code)
     }
@@ -110,8 +106,7 @@ impl<'e> Topic<'e> {
         };
         let damaged = |error: KafkaError| anyhow!("a record batch is damaged: {error:?}");
         let mut records = Vec::new();
-        for mut fetched in self
-            .call(broker, &request)
+        for mut fetched in call(self.environment, broker, &request)
             .await?
             .topics
             .into_iter()
@@ -136,7 +131,7 @@ impl<'e> Topic<'e> {
             ..Metadata::default()
         };
         for broker in &self.bootstrap {
-            let Ok(metadata) = self.call(broker, &request).await else {
+            let Ok(metadata) = call(self.environment, broker, &request).await else {
                 continue;
             };
             let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
@@ -147,23 +142,4 @@ impl<'e> Topic<'e> {
         }
         Err(anyhow!("no broker knows the leader of topic {TOPIC}"))
     }
-
-    /// Sends one request on a new connection.
-    async fn call<C: Call>(&self, broker: &str, request: &C) -> anyhow::Result<C::Response> {
-        let exchange = async {
-            let mut stream = self.environment.network.connect(broker).await?;
-            stream.write_all(&kafka::frame(1, request)).await?;
-            stream.flush().await?;
-            let mut frame = vec![0; stream.read_u32().await? as usize];
-            stream.read_exact(&mut frame).await?;
-            anyhow::Ok(kafka::response::<C>(frame.into())?.1)
-        };
-        let response = timeout(self.environment, REQUEST_MAX, exchange).await;
-        response.map_err(|_| anyhow!("broker {broker} did not respond to {}", C::API.name))?
-    }
-}
-
-fn accept(code: Code) -> anyhow::Result<()> {
-    ensure!(code == Code::NONE, "the broker returned error {}", code.0);
-    Ok(())
 }

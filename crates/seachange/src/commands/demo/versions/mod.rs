@@ -57,7 +57,8 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let installed = ledger::ledger_1()?.plan(&admin, &PlanOptions::default()).await?;
     switched(&admin, installed, environment).await?;
     output::progress(format!("opening {} accounts", output::grouped(plan.accounts.into())));
-    let opened = open_accounts(plan.accounts, &addresses, environment).await?;
+    let owner = |number| format!("Owner {number}");
+    let opened = open_accounts(plan.accounts, owner, &addresses, environment).await?;
     let before = verify::balance_sum(&admin).await?;
 
     output::progress(format!("sending transfers from {CLIENTS} clients"));
@@ -131,8 +132,10 @@ async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<
     reverted.context("the broken version was reverted, but not automatically")
 }
 
-async fn open_accounts(
+/// Opens the accounts, and returns their balances by id.
+pub(super) async fn open_accounts(
     accounts: u32,
+    owner: fn(u32) -> String,
     addresses: &[String],
     environment: &Environment,
 ) -> anyhow::Result<BTreeMap<String, i64>> {
@@ -140,7 +143,7 @@ async fn open_accounts(
     let opened = (0..accounts).map(|number| {
         let open = ledger::Open {
             id: ledger::account_id(number),
-            owner: format!("Owner {number}"),
+            owner: owner(number),
             balance: OPENING_BALANCE,
         };
         let client = &client;

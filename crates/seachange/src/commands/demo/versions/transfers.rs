@@ -1,20 +1,15 @@
 //! The client that sends transfers between accounts.
 
 use super::tally::Transfer;
-use crate::commands::demo::ledger::{TransferCommand, account_id, transfer_id};
+use crate::commands::demo::ledger::{TransferCommand, account_id, random_transfer, transfer_id};
 use crate::commands::demo::load::{Random, Sender};
-
-/// Maximum amount of one transfer, in cents.
-const AMOUNT_MAX: u32 = 100;
 
 /// Sends one transfer at a time, between two distinct random accounts, until the load is stopped. Returns the transfers
 /// in the order sent.
 pub async fn send_transfers(sender: Sender, accounts: u32) -> Vec<Transfer> {
     let (mut random, mut sent) = (Random::of(sender.number), Vec::new());
     while !sender.is_stopped() {
-        let from = random.below(accounts);
-        let to = (from + 1 + random.below(accounts - 1)) % accounts;
-        let amount = 1 + random.below(AMOUNT_MAX);
+        let (from, to, amount) = random_transfer(accounts, &mut random);
         let command = TransferCommand {
             id: transfer_id(sender.number, sent.len()),
             from: account_id(from),
