@@ -1,11 +1,23 @@
+import "./applications.css";
 import type { ReactNode } from "react";
-import { Route, Routes } from "react-router";
-import { NotFound } from "../../components";
+import { Route, Routes, useParams } from "react-router";
+import { ApplicationPage } from "./ApplicationPage";
+import { ListPage } from "./ListPage";
+import { DeployPage } from "./upgrade/DeployPage";
+
+/** Renders a page of the application in the URL. Each application starts with fresh state. */
+function Named({ page: NamedPage }: { page: (props: { name: string }) => ReactNode }): ReactNode {
+  const { name = "" } = useParams();
+  return <NamedPage key={name} name={name} />;
+}
 
 export function ApplicationsSection(): ReactNode {
   return (
     <Routes>
-      <Route path="*" element={<NotFound />} />
+      <Route index element={<ListPage />} />
+      <Route path="_install" element={<DeployPage />} />
+      <Route path=":name/upgrade" element={<Named page={DeployPage} />} />
+      <Route path=":name/*" element={<Named page={ApplicationPage} />} />
     </Routes>
   );
 }
