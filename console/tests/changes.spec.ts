@@ -109,11 +109,10 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
   const rehearse = { commands: 10, expected: [`events:ledger.transfers/${HTML}`] };
   const id = await plan(cluster, "ledger-2", 3, { rehearse, confirm_within_ms: 600_000, refusals_max: 5 });
 
-  await test.step("a reader sees no data and cannot decide", async () => {
+  await test.step("a role that may only see changes gets no samples", async () => {
     await cluster.request("PUT", "/v1/roles/observer", { grants: ["see"] });
     await signInAs(await cluster.token("observer"), id);
     await expect(card("Rehearsal")).toContainText("The samples are hidden");
-    await signInAs(reader, id);
     await expectForbidden(button(page, "Approve"));
     await expectForbidden(button(page, "Abort"));
   });

@@ -36,17 +36,16 @@ function cssColor(variable: string): string {
 function drawMarkers(plot: uPlot, markers: Marker[]): void {
   const { ctx, bbox } = plot;
   const scale = devicePixelRatio;
-  const laneEnds = [-Infinity, -Infinity, -Infinity];
+  const laneStarts = [Infinity, Infinity, Infinity];
   ctx.save();
   ctx.font = `600 ${10.5 * scale}px ${FONT}`;
   ctx.textAlign = "left";
   ctx.textBaseline = "top";
-  for (const marker of markers) {
-    const x = Math.round(plot.valToPos(marker.timeMs, "x", true));
-    if (x < bbox.left || x > bbox.left + bbox.width) {
-      continue;
-    }
-    const color = cssColor(MARKER_COLORS[marker.kind]);
+  const visible = markers
+    .map(({ timeMs, label, kind }) => ({ x: Math.round(plot.valToPos(timeMs, "x", true)), label, kind }))
+    .filter(({ x }) => x >= bbox.left && x <= bbox.left + bbox.width)
+    .map(({ x, label, kind }) => ({ x, label, color: cssColor(MARKER_COLORS[kind]) }));
+  for (const { x, color } of visible) {
     ctx.strokeStyle = color;
     ctx.lineWidth = 1.25 * scale;
     ctx.setLineDash([4 * scale, 3 * scale]);
@@ -54,16 +53,19 @@ function drawMarkers(plot: uPlot, markers: Marker[]): void {
     ctx.moveTo(x, bbox.top);
     ctx.lineTo(x, bbox.top + bbox.height);
     ctx.stroke();
-    const width = ctx.measureText(marker.label).width + 8 * scale;
+  }
+  // The labels come after all lines, so that no line crosses a label. The newest marker has the first choice.
+  for (const { x, label, color } of visible.toReversed()) {
+    const width = ctx.measureText(label).width + 8 * scale;
     const left = x + width > bbox.left + bbox.width ? x - width - scale : x + scale;
-    const lane = laneEnds.findIndex((end) => end <= left);
+    const lane = laneStarts.findIndex((start) => start >= left + width);
     if (lane >= 0) {
-      laneEnds[lane] = left + width;
+      laneStarts[lane] = left;
       const top = bbox.top + lane * 14 * scale;
       ctx.fillStyle = cssColor("--surface");
       ctx.fillRect(left, top, width, 13 * scale);
       ctx.fillStyle = color;
-      ctx.fillText(marker.label, left + 4 * scale, top + scale);
+      ctx.fillText(label, left + 4 * scale, top + scale);
     }
   }
   ctx.restore();

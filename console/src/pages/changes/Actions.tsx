@@ -68,8 +68,10 @@ function Abort({ change }: { change: Change }): ReactNode {
       <p>{ABORT_EFFECTS.get(change.kind)}</p>
       {change.kind === "migration" && (
         <Notice tone="warning" title="An abort does not notify the source cluster.">
-          Afterwards, run <code>seachange migrate stop {change.id}</code>, so that the source stops recording changes
-          for this cluster. If the copy has not been verified yet, copied rows can violate a unique index.
+          It may continue to record changes for this cluster. To notify it too, use the{" "}
+          <Link to={`/migration/${change.id}`}>migration's page</Link> or{" "}
+          <code>seachange migrate stop {change.id}</code>. If the copy has not been verified yet, copied rows can
+          violate a unique index.
         </Notice>
       )}
     </StepAction>

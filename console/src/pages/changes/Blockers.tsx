@@ -21,7 +21,7 @@ export function Blockers({ change }: { change: Change }): ReactNode {
         const { title, tone, advice } = remedyFor(blocker);
         const waitedMs = now - blocker.since_ms;
         return (
-          <Notice key={position} tone={tone} title={blocker.name ? `${title}: ${blocker.name}` : title}>
+          <Notice key={position} tone={tone} title={title}>
             <p>
               <Message
                 text={

@@ -46,7 +46,7 @@ function Details({ change }: { change: Change }): ReactNode {
     <Card title="Details">
       <Facts
         items={[
-          ["Subject", change.subject],
+          ["Subject", !change.upgrade && change.subject],
           [change.upgrade ? "Application" : "Managed in", home && <Link to={home.to}>{home.label}</Link>],
           ["Planned", start && formatTime(start.time_ms)],
           ["Switch index", change.switch_index != null && formatCount(change.switch_index)],

@@ -2,7 +2,7 @@ import type { ReactNode } from "react";
 import { isInProgress } from "../../api/cluster";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
-import { Card, Loaded, Message, Notice } from "../../components";
+import { Card, Facts, Loaded, Message, Notice } from "../../components";
 import { formatCount, plural } from "../../format";
 import { Task, type TaskState } from "./Task";
 
@@ -41,11 +41,14 @@ export function MigrationCopy({ id }: { id: number }): ReactNode {
                   : `The copy is complete up to entry ${formatCount(table.reached)} of the source.`}
               </Task>
             ))}
-            {migration.streams?.map(({ name, taken }) => (
-              <p key={name}>
-                Stream {name}: {plural(taken, "event")} copied
-              </p>
-            ))}
+            {!!migration.streams?.length && (
+              <Facts
+                items={migration.streams.map(({ name, taken }) => [
+                  `Stream ${name}`,
+                  `${plural(taken, "event")} copied`,
+                ])}
+              />
+            )}
             {migration.tables.length === 0 && <p className="muted">This migration copies no tables.</p>}
           </>
         )}

@@ -62,7 +62,7 @@ export function Rehearsal({ change }: { change: Change }): ReactNode {
     ["New failures", trapped, "danger"],
   ];
   const terms = [
-    `Version ${upgrade.to} runs on a copy of live commands, and its results are compared and discarded.`,
+    `Version ${upgrade.to} also runs live commands, without any effect.`,
     target.one_in != null && `One in ${formatCount(target.one_in)} commands is sampled.`,
     target.differences_max != null && `Up to ${plural(target.differences_max, "unexpected difference")} may occur.`,
   ];

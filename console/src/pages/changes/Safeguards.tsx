@@ -56,7 +56,7 @@ export function Safeguards({ change }: { change: Change }): ReactNode {
         {refusalsMax != null && (
           <Safeguard isActive>
             Reverts if version {to} refuses more than {plural(refusalsMax, "command")} that version {from} would apply:{" "}
-            <strong>{formatCount(refusals ?? 0)} so far</strong>.
+            <strong className="nowrap">{formatCount(refusals ?? 0)} so far</strong>.
           </Safeguard>
         )}
         {lastEvent(change, "confirmed") && <Safeguard isActive={false}>Confirmed, so there is no deadline.</Safeguard>}

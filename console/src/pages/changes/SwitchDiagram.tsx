@@ -74,7 +74,7 @@ export function SwitchDiagram({ change }: { change: Change }): ReactNode {
           name={names[0]}
           role={roles.before}
           about={versionOf(change, upgrade?.from)?.manifest.about}
-          entries={index != null && beforeEntries}
+          entries={index != null && change.kind !== "takeover" && beforeEntries}
         />
       )}
       <div className="switch-point" data-reached={index != null} role="group" aria-label="Switch index">
@@ -85,7 +85,7 @@ export function SwitchDiagram({ change }: { change: Change }): ReactNode {
         name={names[1]}
         role={roles.after}
         about={versionOf(change, upgrade?.to)?.manifest.about}
-        entries={index != null && `from entry ${formatCount(index + 1)}`}
+        entries={index != null && `${revert ? "was active " : ""}from entry ${formatCount(index + 1)}`}
       />
     </div>
   );

@@ -36,7 +36,7 @@ export function titleOf({ kind, subject, history }: Change): string {
     case "members": {
       // The subject has only the nodes' ids, but the first event has their names.
       const plan = /^planned: (\w+ \S.*)/s.exec(history[0]?.what ?? "")?.[1];
-      return plan === undefined ? `Change ${subject}` : sentence(plan);
+      return plan === undefined ? `Change ${subject}` : `Change members: ${plan}`;
     }
     case "level":
       return `Raise ${subject}`;

@@ -23,6 +23,18 @@ interface Step {
   activity: string;
 }
 
+/** The label of a step that is not done, by its label once it is. */
+const UNFINISHED_LABELS = new Map([
+  ["Ready", "Preparation"],
+  ["Data verified", "Verification"],
+  ["Rehearsed", "Rehearsal"],
+  ["Copied", "Copy"],
+  ["Source fenced", "Fence"],
+  ["Switched", "Switch"],
+  ["Confirmed", "Confirmation"],
+  ["Finalized", "Finalization"],
+]);
+
 function readyStep(change: Change, label: string, activity: string, code: string): Step {
   const event = lastEvent(change, code) ?? change.history.findLast(({ what }) => /^every (other )?voter/.test(what));
   const isDone = change.stage !== "preparing" && (event !== undefined || change.stage !== "aborted");
@@ -35,7 +47,7 @@ function checkSteps(change: Change): Step[] {
   const hasSwitched = change.switch_index != null;
   const steps: Step[] = [];
   if (hasBlocker(change, "filled_index", "moved_rows", "unfit_rows")) {
-    steps.push({ label: "Tables prepared", isDone: false, activity: "Processing rows" });
+    steps.push({ label: "Tables", isDone: false, activity: "Processing rows" });
   }
   const verified = upgrade?.verified ?? [];
   const isVerifying = hasBlocker(change, "rows_to_begin", "rows", "approval_of_rows");
@@ -79,7 +91,7 @@ function stepsOf(change: Change): Step[] {
         label: "Confirmed",
         isDone: !!confirmed,
         event: confirmed,
-        activity: "Awaiting confirmation",
+        activity: "Awaiting your decision",
       };
       return [
         planned,
@@ -96,7 +108,7 @@ function finalActivity({ kind }: Change): string {
   if (kind === "migration") {
     return "Replicating new writes";
   }
-  return kind === "members" ? "Reconfiguring" : "Can still be reverted";
+  return kind === "members" ? "Reconfiguring" : "Awaiting your decision";
 }
 
 /** Returns the steps in order. A change that has ended omits the steps that it never reached. */
@@ -117,11 +129,12 @@ export function milestonesOf(change: Change): Milestone[] {
   const current = steps.find((step) => !step.isDone);
   const isAutomatic = isBeforeSwitch(change) || change.kind === "members";
   return steps.map((step): Milestone => {
+    const label = UNFINISHED_LABELS.get(step.label) ?? step.label;
     if (step !== current) {
-      return step.isDone ? done(step) : { label: step.label, state: "pending" };
+      return step.isDone ? done(step) : { label, state: "pending" };
     }
     return change.blockers.some(needsOperator)
-      ? { label: step.label, state: "blocked", activity: "Needs your attention" }
-      : { label: step.label, state: isAutomatic ? "running" : "waiting", activity: step.activity };
+      ? { label, state: "blocked", activity: "Needs your attention" }
+      : { label, state: isAutomatic ? "running" : "waiting", activity: step.activity };
   });
 }
