@@ -5,6 +5,7 @@ mod internal_commands;
 mod journal;
 mod lineage;
 mod migration;
+mod peer;
 mod records;
 mod takeover_dry_run;
 mod timers;

@@ -63,8 +63,12 @@ pub use v1::{
     ConversionControlled as ConversionSteered, MemberUpdated as MemberNoted, MembersDryRun as MembersOutlook,
     MigrationControlled as MigrationSteered, TokenCreated as TokenMade,
 };
+pub use v1::{CopyProgress, MigrationProgress, MigrationWithdrawn};
 pub use v1::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
 pub use v1::{JournalChanged, JournalList, JournalRecord};
 pub use v1::{LookupSpec, MappingSpec, MigrationMove, TableRules};
 pub use v1::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
+pub use v1::{
+    PeerCluster, PeerClusterFinding, PeerClusterHealth, PeerClusterList, PeerClusterState, TakeBackDryRunRequest,
+};
 pub use v1::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};

@@ -15,9 +15,9 @@ use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
 use crate::kafka::{group_routes, producer_ids, redirect, topic_routes};
 use crate::migration::export;
-use crate::migration::handover::{lineage, reports, take_back};
+use crate::migration::handover::{lineage, peers, reports, revert_dry_run, take_back};
 use crate::migration::topics as topic_migrations;
-use crate::migration::{handover, journals, migrations, takeovers};
+use crate::migration::{handover, journals, migrations, progress, takeovers, withdraw};
 use crate::routing::cutover_redirect;
 use crate::security::audit::Operation;
 use crate::security::route_permission::RoutePermission::{
@@ -125,10 +125,14 @@ routes! {
     get "/v1/handover/carried" => handover::client_state, To(Operate);
     post "/v1/handover/forget" => lineage::forget, To(Operate);
     get "/v1/handover/lineage" => lineage::show, To(See);
+    get "/v1/handover/peers" => peers::list, To(See);
+    get "/v1/handover/peers/{cluster}" => peers::show, To(See);
+    get "/v1/handover/peers/{cluster}/health" => peers::health, To(See);
     post "/v1/handover/producers" => producer_ids::allocate, To(Vouch);
     post "/v1/handover/reopen" => handover::reopen, To(Operate);
     post "/v1/handover/reports" => reports::exchange, To(Operate);
     post "/v1/handover/take-back" => take_back::plan, To(Vouch);
+    post "/v1/handover/take-back/dry-run" => revert_dry_run::at_predecessor, To(Vouch);
     post "/v1/handover/topics" => topic_migrations::page, To(Operate);
     get "/v1/health" => health::show, To(See);
     get "/v1/journals" => journals::list, To(See);
@@ -147,8 +151,10 @@ routes! {
     post "/v1/migrations" => migrations::plan, To(Operate);
     get "/v1/migrations/{migration}" => migrations::show, To(See);
     post "/v1/migrations/{migration}" => migrations::control, To(Operate);
+    get "/v1/migrations/{migration}/progress" => progress::show, To(See);
     post "/v1/migrations/{migration}/resynchronize" => migrations::resynchronize, To(Operate);
     post "/v1/migrations/{migration}/rows" => migrations::send_rows, To(Operate);
+    post "/v1/migrations/{migration}/withdraw" => withdraw::withdraw, To(Operate);
     put "/v1/modules/{module}" => modules::store, To(Change);
     get "/v1/openapi.json" => openapi::show, Public;
     get "/v1/roles" => roles::list, To(Administer);
@@ -177,6 +183,7 @@ routes! {
     post "/v1/takeovers/{takeover}/finalize" => lineage::finalize, To(Operate);
     post "/v1/takeovers/{takeover}/force" => takeovers::force, To(Administer);
     post "/v1/takeovers/{takeover}/revert" => lineage::revert, To(Administer);
+    post "/v1/takeovers/{takeover}/revert/dry-run" => revert_dry_run::at_successor, To(Administer);
     get "/v1/tls" => tls::show, To(See);
     post "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
     get "/v1/tokens" => tokens::list, To(Administer);

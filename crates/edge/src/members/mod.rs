@@ -13,25 +13,34 @@ use machine::{Body, Catalog, MemberUpdate, NodeId, UpdateMember};
 pub(crate) use self::plan::resolve_names;
 pub(crate) use self::render::show;
 use crate::codes::ApiError;
-use crate::http::error_sets::{AnyProblems, ControlProblems};
-use crate::http::extract::UrlPath;
+use crate::http::error_sets::{ControlProblems, WRITE, problems};
+use crate::http::extract::{UrlPath, parameter_bytes};
 use crate::service::{Api, Written};
+
+problems!(ListProblems: WRITE);
 
 /// List members
 ///
 /// Returns the members as seen by the responding node. Only the leader reports each member's replication progress.
 #[utoipa::path(
     get, path = "/v1/members", tag = "cluster", operation_id = "list_members",
-    responses((status = 200, description = "The members, ordered by id.", body = MemberList), AnyProblems),
+    params(("from_leader" = Option<bool>, Query, description = "Have the leader respond. This requires a quorum.")),
+    responses((status = 200, description = "The members, ordered by id.", body = MemberList), ListProblems),
 )]
-pub(super) async fn list(api: Api) -> Json<MemberList> {
+pub(super) async fn list(api: Api, request: Request) -> Result<Written<MemberList>, ApiError> {
+    // Release 0.2.0 ignores all parameters on this route, so unknown ones are not rejected.
+    if parameter_bytes(request.uri(), "from_leader").is_some_and(|value| value == "true")
+        && let Some(response) = api.forward_to_leader(api.buffer(request, "this body").await?).await?
+    {
+        return Ok(Written::Forwarded(response));
+    }
     let status = api.cluster.status();
-    Json(MemberList {
+    Ok(Written::Unchanged(MemberList {
         index: status.applied.0,
         term: status.term.0,
         leader: status.leader.map(|leader| leader.0),
         members: show(&status, &api.cluster.catalog()),
-    })
+    }))
 }
 
 /// Change the set of voters

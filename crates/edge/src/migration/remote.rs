@@ -1,6 +1,8 @@
 //! Requests to the other cluster of a migration or takeover.
 
-use client::wire::{Code, HandoverRequest, HandoverStepName};
+use std::time::Duration;
+
+use client::wire::{Code, HandoverRequest, HandoverStepName, Status};
 use client::{Admin, Error, Options};
 use machine::ClusterId;
 
@@ -10,10 +12,33 @@ use crate::service::Api;
 
 /// Returns a client for another cluster. Its requests are served by that cluster itself, even after a handover.
 pub(crate) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, ApiError> {
+    let source = other_cluster_within(api, addresses, OTHER_CLUSTER_TIME_MAX);
+    source.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))
+}
+
+/// Like [`other_cluster`], but with another timeout for each request.
+pub(super) fn other_cluster_within(api: &Api, addresses: &[String], time_max: Duration) -> Result<Admin, Error> {
     let options = Options::new(addresses).named("another cluster");
-    let source = Admin::new(api.environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX));
-    let source = source.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))?;
-    Ok(source.here())
+    Ok(Admin::new(api.environment.clone(), options.deadline(time_max))?.here())
+}
+
+/// Returns a client for `cluster`, and its status. Fails if another cluster now has its addresses.
+pub(super) async fn identified(api: &Api, cluster: ClusterId, addresses: &[String]) -> Result<(Admin, Status), Error> {
+    let other = other_cluster_within(api, addresses, OTHER_CLUSTER_TIME_MAX)?;
+    let (status, name) = (other.status().await?, cluster.name());
+    if status.cluster != name {
+        let reason = format!("another cluster responded at the addresses of cluster {name}");
+        return Err(Error::Unavailable(reason));
+    }
+    Ok((other, status))
+}
+
+/// Describes why a request to another cluster failed.
+pub(super) fn reason(error: Error) -> String {
+    match error {
+        Error::Unavailable(reason) => reason,
+        error => error.to_string(),
+    }
 }
 
 /// Requests the id of the other cluster.
@@ -35,8 +60,7 @@ pub(crate) fn remote_error(error: Error) -> ApiError {
             let detail = format!("in the other cluster, {}; the request had no effect", problem.detail);
             return ApiError::new(Code::UnknownApplication, detail);
         }
-        Error::Unavailable(reason) => reason,
-        error => error.to_string(),
+        error => reason(error),
     };
     let detail = format!("the request to the other cluster failed: {reason}; this request had no effect");
     // The code is not retryable, because another node of this cluster would get the same result.

@@ -13,6 +13,7 @@
 mod api;
 pub(crate) mod body;
 pub(crate) mod embedded;
+mod leader;
 mod rows;
 
 use std::convert::Infallible;

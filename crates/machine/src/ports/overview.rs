@@ -224,6 +224,10 @@ pub trait Overview: Send + Sync {
     fn exchange_reports(&self, _sender: ClusterId, _report: PeerReport) -> PeerReport {
         PeerReport::default()
     }
+    /// Returns the replication lag of a migration that follows its source. Only the leader measures it.
+    fn migration_lag(&self, _migration: crate::ChangeId) -> Option<std::time::Duration> {
+        None
+    }
     /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
     /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.

@@ -658,6 +658,11 @@ impl Overview for Handle {
         reports.exchange(sender, report, period, self.metrics.clock.now())
     }
 
+    fn migration_lag(&self, migration: machine::ChangeId) -> Option<std::time::Duration> {
+        let lags = self.applied_state.cluster_reports.findings().lags;
+        lags.get(&migration).copied().filter(|_| self.group.is_leader())
+    }
+
     fn timer_backlog(&self) -> TimerBacklog {
         let next = self.applied_state.summary().timer_to_run();
         let lag_ms = next.and_then(|next| self.clocks.lower_bound().0.checked_sub(next.0));

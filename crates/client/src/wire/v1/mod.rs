@@ -27,8 +27,10 @@ mod manifest;
 mod mapping;
 mod migration;
 mod migration_details;
+mod migration_progress;
 mod migration_request;
 mod nested;
+mod peer;
 mod record;
 pub(crate) mod record_batch;
 mod rehearsal;
@@ -109,7 +111,11 @@ pub use migration_details::{
     MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts,
     MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
 };
+pub use migration_progress::{CopyProgress, MigrationProgress, MigrationWithdrawn};
 pub use migration_request::{ExtendedMigrationRequest, MigrationRequest};
+pub use peer::{
+    PeerCluster, PeerClusterFinding, PeerClusterHealth, PeerClusterList, PeerClusterState, TakeBackDryRunRequest,
+};
 pub use record::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};

@@ -2,7 +2,9 @@
 
 pub(crate) mod lineage;
 mod lower_level;
+pub(crate) mod peers;
 pub(crate) mod reports;
+pub(crate) mod revert_dry_run;
 mod stale;
 pub(crate) mod take_back;
 
@@ -17,8 +19,8 @@ use client::wire::{
 };
 use machine::log::codec::Codec;
 use machine::{
-    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Role, Serving, Stage,
-    Subject, SubmitError, Successors,
+    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Serving, Stage, Subject,
+    Successors,
 };
 
 use super::remote::other_cluster;
@@ -77,23 +79,6 @@ pub(crate) async fn show(api: Api) -> Result<Response, ApiError> {
 fn parse_cluster(id: &str) -> Result<ClusterId, ApiError> {
     let invalid = |_| ApiError::malformed(format!("{id:?} is not a valid cluster id; the request had no effect"));
     u64::from_str_radix(id, 16).map(ClusterId).map_err(invalid)
-}
-
-/// Forwards an idempotent request to the leader, and returns its response. Returns `None` if this node is the leader.
-async fn forward_to_leader(api: &Api, request: Forward) -> Result<Option<Response>, ApiError> {
-    let bytes = request.body.len();
-    let work = api.pending_write(request, bytes, true);
-    let is_leader = || async {
-        let status = api.cluster.status();
-        let leader = status.leader;
-        (status.role == Role::Leader)
-            .then_some(())
-            .ok_or(SubmitError::NotLeader { leader })
-    };
-    Ok(match api.router.route(&work, is_leader).await? {
-        Routed::Local(()) => None,
-        Routed::Remote(response) => Some(response),
-    })
 }
 
 /// Lists the clusters that have taken over from this one, as far as the retained changes show.

@@ -4,7 +4,7 @@ use axum::extract::Request;
 use client::wire::ClusterReport;
 use machine::{PeerReport, Problem};
 
-use super::{forward_to_leader, parse_cluster};
+use super::parse_cluster;
 use crate::codes::ApiError;
 use crate::http::error_sets::{WRITE, problems};
 use crate::service::{Api, Written};
@@ -24,7 +24,7 @@ pub(crate) async fn exchange(api: Api, request: Request) -> Result<Written<Clust
     let request = api.buffer_json(request, "a report").await?;
     let received: ClusterReport = request.parse_json("{\"cluster\", \"applications\", \"problems\"}")?;
     let sender = parse_cluster(&received.cluster)?;
-    if let Some(response) = forward_to_leader(&api, request).await? {
+    if let Some(response) = api.forward_to_leader(request).await? {
         return Ok(Written::Forwarded(response));
     }
     let problems = received.problems.into_iter().map(|it| (it.code, it.cause));

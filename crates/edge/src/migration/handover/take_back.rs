@@ -13,7 +13,7 @@ use axum::http::request::Parts;
 use client::wire::{self, Code, MigrationRecord, OtherCluster, Planned, TakeoverRequest};
 use machine::{Caller, Catalog, ClusterId, Feature, Fence, Requester, Stage};
 
-use super::{forward_to_leader, parse_cluster};
+use super::parse_cluster;
 use crate::codes::ApiError;
 use crate::http::error_sets::ControlProblems;
 use crate::limits::REROUTE_PAUSE;
@@ -47,7 +47,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     let request = api.buffer_json(request, "a cluster").await?;
     let requested: OtherCluster = request.parse_json("{\"cluster\"}")?;
     let successor = parse_cluster(&requested.cluster)?;
-    if let Some(response) = forward_to_leader(&api, request).await? {
+    if let Some(response) = api.forward_to_leader(request).await? {
         return Ok(Written::Forwarded(response));
     }
     let catalog = api.fresh_catalog().await?.1;

@@ -11,7 +11,7 @@ use crate::signed::Certificates;
 
 const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(90);
 
-fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin {
+pub(super) fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin {
     let admin = Admin::new(environment.clone(), Options::new(cluster.addresses()));
     admin.unwrap().here()
 }

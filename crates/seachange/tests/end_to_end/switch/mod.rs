@@ -2,6 +2,7 @@
 
 mod collections;
 mod conclusion;
+mod peers;
 pub mod verification;
 
 use std::sync::Arc;

@@ -1,0 +1,85 @@
+//! The dry run of a revert. The previous cluster computes the findings, because it is the one that would take over.
+//!
+//! As for the revert itself, the caller needs permissions only in the serving cluster, whose node asks the previous one.
+
+use axum::Json;
+use axum::extract::Request;
+use client::wire::{Code, RevertRequest, TakeBackDryRunRequest, TakeoverDryRun, TakeoverRequest};
+use machine::{ChangeId, Stage};
+
+use super::{parse_cluster, peers};
+use crate::codes::ApiError;
+use crate::http::error_sets::{ControlProblems, WRITE, problems};
+use crate::http::extract::UrlPath;
+use crate::limits::REVERT_DRY_RUN_TIME_MAX;
+use crate::migration::remote::{identified, other_cluster_within, remote_error};
+use crate::migration::service;
+use crate::service::Api;
+
+problems!(Problems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
+
+/// Check a revert without starting it
+///
+/// Lists what `POST /v1/takeovers/{takeover}/revert` would leave behind, change or refuse. Send this request to the cluster
+/// that is serving. Its node asks the source cluster, which must run release 0.3.0 or later, and does not pass on the
+/// caller's credentials. Neither cluster is modified.
+#[utoipa::path(
+    post, path = "/v1/takeovers/{takeover}/revert/dry-run", tag = "migrations", operation_id = "dry_run_revert",
+    params(("takeover" = u64, Path, description = "The change's id.", example = 12)),
+    request_body(content = Option<RevertRequest>, description = "Optional.", example = json!({"leave_behind": []})),
+    responses((status = 200, description = "The findings.", body = TakeoverDryRun), Problems),
+)]
+pub(crate) async fn at_successor(
+    api: Api,
+    UrlPath(id): UrlPath<u64>,
+    request: Request,
+) -> Result<Json<TakeoverDryRun>, ApiError> {
+    let request = api.buffer_json(request, "a revert").await?;
+    let mut requested = TakeBackDryRunRequest::default();
+    requested.revert = request.parse_optional_json("{\"hold_ms\", \"leave_behind\"}")?;
+    let catalog = api.fresh_catalog().await?.1;
+    let Some((stage, takeover)) = catalog.takeover_by_id(ChangeId(id)) else {
+        return Err(ApiError::new(Code::UnknownChange, format!("there is no takeover {id}")));
+    };
+    let source = takeover.plan.cluster;
+    let Some(addresses) = peers::find(&catalog, source).filter(|_| stage == Stage::Switched) else {
+        let detail = format!("takeover {id} cannot be reverted, because it has not switched or has already ended");
+        return Err(ApiError::new(Code::ChangeRefused, detail));
+    };
+    identified(&api, source, &addresses).await.map_err(remote_error)?;
+    requested.cluster = catalog.cluster.id.name();
+    let source = other_cluster_within(&api, &addresses, REVERT_DRY_RUN_TIME_MAX).map_err(remote_error)?;
+    match source.dry_run_take_back(&requested).await {
+        Err(error) if error.code() == Code::NotFound => {
+            let detail = "the other cluster's release has no dry run: use `seachange migrate revert --dry-run`";
+            Err(ApiError::new(Code::ChangeRefused, detail))
+        }
+        result => result.map(Json).map_err(remote_error),
+    }
+}
+
+/// Check a takeover from the successor
+///
+/// A node of the successor sends this request for the dry run of a revert. This cluster contacts the successor only at the
+/// addresses that it recorded during the switch. Neither cluster is modified.
+#[utoipa::path(
+    post, path = "/v1/handover/take-back/dry-run", tag = "migrations", operation_id = "dry_run_take_back",
+    request_body(content = TakeBackDryRunRequest, description = "The successor, and the revert's options.", example = json!({"cluster": "5a1b5c0742b2b1ad"})),
+    responses((status = 200, description = "The findings.", body = TakeoverDryRun), ControlProblems),
+)]
+pub(crate) async fn at_predecessor(api: Api, request: Request) -> Result<Json<TakeoverDryRun>, ApiError> {
+    let request = api.buffer_json(request, "a revert").await?;
+    let requested: TakeBackDryRunRequest = request.parse_json("{\"cluster\", \"revert\"}")?;
+    let successor = parse_cluster(&requested.cluster)?;
+    let catalog = api.fresh_catalog().await?.1;
+    let Some(fence) = catalog.cluster.service.successor().filter(|it| it.to == successor) else {
+        let detail = format!("cluster {} is not the successor", successor.name());
+        return Err(ApiError::new(Code::ChangeRefused, detail));
+    };
+    let takeover = TakeoverRequest {
+        from: fence.addresses.clone(),
+        hold_ms: requested.revert.hold_ms,
+        leave_behind: requested.revert.leave_behind,
+    };
+    Ok(Json(service::dry_run_takeover(&api, takeover).await?))
+}
