@@ -36,6 +36,8 @@ pub struct EdgeOptions {
     pub linked: Vec<(String, Version)>,
     /// The application that implements collections of documents. Without it, there are no collections.
     pub documents: Option<Documents>,
+    /// The name and content of each file of the `transform` application, which clients download to install it.
+    pub transform_package: &'static [(&'static str, &'static [u8])],
     /// Read access to records and consumer groups. Without it, the HTTP API serves no pages of records.
     pub topics: Option<Arc<dyn Topics>>,
     /// The binary's version, which is reported in the client protocol's handshake.
@@ -59,6 +61,7 @@ impl Default for EdgeOptions {
             program_check: None,
             linked: Vec::new(),
             documents: None,
+            transform_package: &[],
             topics: None,
             binary: String::new(),
             meter: MeterNumber(1),
@@ -138,6 +141,7 @@ impl Edge {
                 .map(|(name, version)| status::show_linked(name, *version))
                 .collect(),
             documents: options.documents,
+            transform_package: options.transform_package,
             topics: options.topics,
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),

@@ -8,7 +8,9 @@ use machine::Right::{Administer, Change, Consume, Create, Follow, Manage, Operat
 use utoipa::OpenApi;
 
 use super::openapi::{self, docs, errors};
-use crate::apps::{batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, usage};
+use crate::apps::{
+    batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, transform_package, usage,
+};
 use crate::cluster::{copies, entries, health, level, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
 use crate::http::headers;
@@ -157,6 +159,7 @@ routes! {
     post "/v1/migrations/{migration}/withdraw" => withdraw::withdraw, To(Operate);
     put "/v1/modules/{module}" => modules::store, To(Change);
     get "/v1/openapi.json" => openapi::show, Public;
+    get "/v1/packages/transform/{file}" => transform_package::read, To(See);
     get "/v1/roles" => roles::list, To(Administer);
     put "/v1/roles/{role}" => roles::set, To(Administer);
     delete "/v1/roles/{role}" => roles::remove, To(Administer);

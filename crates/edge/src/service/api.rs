@@ -60,6 +60,7 @@ pub(crate) struct ApiState {
     pub(crate) program_check: Option<ProgramCheck>,
     pub(crate) linked: Vec<wire::LinkedVersion>,
     pub(crate) documents: Option<Documents>,
+    pub(crate) transform_package: &'static [(&'static str, &'static [u8])],
     pub(crate) uploads: Semaphore,
     pub(crate) blobs: Semaphore,
     /// Signals that the node is about to stop, although it still serves requests.

@@ -101,3 +101,17 @@ async fn invalid_module_is_rejected() {
         .await;
     assert_eq!(response.status, 200);
 }
+
+#[tokio::test]
+async fn transform_package_is_served() {
+    let options = EdgeOptions {
+        limits: limits(),
+        transform_package: &[("transform.wasm", b"\0asm")],
+        ..EdgeOptions::default()
+    };
+    let served = serve_with(Fake::leading(), options).await;
+    let response = served.http.get("/v1/packages/transform/transform.wasm").await;
+    assert_eq!((response.status, &response.body[..]), (200, &b"\0asm"[..]));
+    let response = served.http.get("/v1/packages/transform/other.wasm").await;
+    assert_eq!(response.json()["code"], "not_found");
+}

@@ -199,6 +199,7 @@ pub async fn assemble(
         program_check: Some(program_check),
         linked,
         documents: documents::for_edge(),
+        transform_package: TRANSFORM_PACKAGE,
         topics: Some(node.topics()),
         binary: env!("CARGO_PKG_VERSION").to_owned(),
         meter,
@@ -308,6 +309,14 @@ fn auth_options(
         owner: Some(owner::hash(environment, &config.data).map_err(Error::Owner)?),
     })
 }
+
+const TRANSFORM_PACKAGE: &[(&str, &[u8])] = &[
+    (
+        "manifest.toml",
+        include_bytes!("../../../../apps/transform/manifest.toml"),
+    ),
+    ("transform.wasm", transform::MODULE),
+];
 
 fn program_check(registry: Registry) -> ProgramCheck {
     Arc::new(move |catalog, contract| match catalog.active_version(TRANSFORM) {
