@@ -48,7 +48,8 @@ async fn records_and_groups_are_readable_without_kafka() {
     let options = client::Options::new(cluster.addresses());
     let http = client::Http::new(environment::real::environment(), options).unwrap();
     let get = async |path: &str| {
-        let response = http.send_once(&client::HttpRequest::get(path)).await.unwrap();
+        let request = client::HttpRequest::get(path);
+        let response = http.send_to(cluster.nodes()[0].http(), &request).await.unwrap();
         serde_json::from_slice::<Value>(&response.body).unwrap()
     };
     let page = async |query: &str| get(&format!("/v1/topics/t/partitions/0/records?{query}")).await;
