@@ -1,0 +1,116 @@
+import { ChevronDown, ChevronRight } from "lucide-react";
+import type { ReactNode } from "react";
+
+import type { Schemas } from "../../api/types";
+import { Badge, Button, Table, type Column } from "../../components";
+import { formatBytes, formatCount, formatTime, plural } from "../../format";
+import { sizeOf } from "./bytes";
+import { BytesBlock, BytesPreview } from "./BytesView";
+
+const SHOWN_HEADERS_MAX = 100;
+const NULL = <em className="muted">null</em>;
+
+type Row = Schemas["PartitionRecord"];
+
+interface RecordTableProps {
+  label: string;
+  records: Row[];
+  /** The offset of the expanded record. */
+  expanded: number | undefined;
+  onExpand: (offset: number | undefined) => void;
+  empty: ReactNode;
+}
+
+export function RecordTable({ label, records, expanded, onExpand, empty }: RecordTableProps): ReactNode {
+  const columns: Column<Row>[] = [
+    {
+      header: "Offset",
+      kind: "nowrap",
+      cell: ({ offset }) => (
+        <Button
+          variant="quiet"
+          small
+          icon={offset === expanded ? ChevronDown : ChevronRight}
+          aria-label={`Offset ${formatCount(offset)}`}
+          aria-expanded={offset === expanded}
+          onClick={() => onExpand(offset === expanded ? undefined : offset)}
+        >
+          {formatCount(offset)}
+        </Button>
+      ),
+    },
+    { header: "Time", kind: "nowrap", cell: ({ time_ms }) => <span className="muted">{timestamp(time_ms)}</span> },
+    {
+      header: "Key",
+      cell: ({ key }) => (
+        <div className="truncate record-key">
+          <BytesPreview bytes={key} ifNull={NULL} />
+        </div>
+      ),
+    },
+    {
+      header: "Value",
+      kind: "wide",
+      cell: ({ value }) => <BytesPreview bytes={value} ifNull={<Badge tone="warning">Tombstone</Badge>} />,
+    },
+    { header: "Size", kind: "number", cell: ({ key, value }) => formatBytes(sizeOf(key) + sizeOf(value)) },
+  ];
+  return (
+    <div className="records">
+      <Table
+        label={label}
+        columns={columns}
+        rows={records}
+        rowKey={({ offset }) => offset}
+        empty={empty}
+        detail={(record) => record.offset === expanded && <RecordDetail record={record} />}
+      />
+    </div>
+  );
+}
+
+function timestamp(ms: number): string {
+  if (ms === 0) {
+    return "No timestamp";
+  }
+  // A producer can set any timestamp, including one that is not a valid date.
+  const isDate = typeof ms === "number" && !Number.isNaN(new Date(ms).getTime());
+  return isDate ? `${formatTime(ms)}.${String(ms % 1000).padStart(3, "0")}` : formatCount(ms);
+}
+
+function RecordDetail({ record: { key, value, headers } }: { record: Row }): ReactNode {
+  return (
+    <div className="stack record-detail">
+      {key && <BytesBlock label="Key" bytes={key} />}
+      {value ? (
+        <BytesBlock label="Value" bytes={value} />
+      ) : (
+        <p className="muted">This record is a tombstone: it has no value. In a compacted topic, it deletes its key.</p>
+      )}
+      {headers.length > 0 && (
+        <div role="group" aria-label="Headers">
+          <div className="row record-label">
+            <strong>Headers</strong>
+            {headers.length > SHOWN_HEADERS_MAX && (
+              <span className="muted">
+                The first {SHOWN_HEADERS_MAX} of {plural(headers.length, "header")}
+              </span>
+            )}
+          </div>
+          <dl className="facts record-headers">
+            {headers.slice(0, SHOWN_HEADERS_MAX).map((header, position) => (
+              <div key={position}>
+                <dt>
+                  <BytesPreview bytes={header.name} ifNull={NULL} />
+                </dt>
+                <dd>
+                  <BytesPreview bytes={header.value} ifNull={NULL} />
+                </dd>
+              </div>
+            ))}
+          </dl>
+        </div>
+      )}
+    </div>
+  );
+}
