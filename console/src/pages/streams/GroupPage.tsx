@@ -46,10 +46,10 @@ function GroupDetails({ group }: { group: Schemas["GroupRecord"] }): ReactNode {
   const assigned = ({ id }: Schemas["GroupMember"]): Schemas["GroupPartition"][] =>
     partitions.filter(({ member }) => member === id);
   const columns: Column<Schemas["GroupMember"]>[] = [
-    { header: "Client", cell: (member) => member.client_id },
+    { header: "Client", cell: (member) => <div className="truncate group-client">{member.client_id}</div> },
     { header: "Member ID", kind: "wide", cell: ({ id }) => <code title={id}>{id}</code> },
     { header: "Instance ID", kind: "nowrap", cell: (member) => member.instance_id ?? "–" },
-    { header: "Host", kind: "nowrap", cell: (member) => member.host },
+    { header: "Host", kind: "nowrap", cell: (member) => member.host.replace(/^\//, "") },
     { header: "Partitions", kind: "number", cell: (member) => formatCount(assigned(member).length) },
     { header: "Lag", kind: "number", cell: (member) => formatCount(lagOf(assigned(member))) },
   ];

@@ -105,7 +105,7 @@ export function OffsetTable({ rows, by, empty }: OffsetTableProps): ReactNode {
       : [
           { header: "Stream or topic", cell: ({ position }) => <Link to={pathOf(position)}>{position.topic}</Link> },
           { header: "Partition", kind: "number", cell: ({ position }) => position.partition },
-          { header: "Client", cell: (row) => <div className="truncate offset-client">{clientOf(row)}</div> },
+          { header: "Client", cell: (row) => <div className="truncate group-client">{clientOf(row)}</div> },
         ];
   const columns: Column<Offset>[] = [
     ...subject,
