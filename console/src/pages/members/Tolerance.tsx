@@ -1,0 +1,36 @@
+import type { ReactNode } from "react";
+import type { Schemas } from "../../api/types";
+import type { Tone } from "../../components";
+import { sentence } from "../../format";
+
+export type Step = Schemas["MembersStep"];
+
+export function describeTolerance(mayFail: number | null | undefined): string {
+  return mayFail == null ? "No quorum" : mayFail === 0 ? "None may fail" : `${mayFail} more may fail`;
+}
+
+export function toneOfTolerance(mayFail: number | null | undefined): Tone {
+  return mayFail == null ? "danger" : mayFail === 0 ? "warning" : "good";
+}
+
+/** Shows the fault tolerance in each phase of an operation, with the voters whose majority it requires. */
+export function Tolerance({ steps }: { steps: Step[] }): ReactNode {
+  return (
+    <ol className="tolerance" aria-label="Fault tolerance by phase">
+      {steps.map(({ when, voters, may_fail: mayFail }, position) => (
+        <li key={position}>
+          <div className="muted">{sentence(when)}</div>
+          <strong className={`text-${toneOfTolerance(mayFail)}`}>{describeTolerance(mayFail)}</strong>
+          {voters.map((names, set) => (
+            <div key={set} className="tolerance-voters">
+              <span className="muted">{voters.length === 1 ? "Voters" : set === 0 ? "Old" : "New"}</span>
+              {names.map((name, position) => (
+                <code key={position}>{name}</code>
+              ))}
+            </div>
+          ))}
+        </li>
+      ))}
+    </ol>
+  );
+}
