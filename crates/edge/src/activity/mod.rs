@@ -7,15 +7,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::HeaderMap;
 use client::wire::{Activity, ActivityCounters, MemberActivity};
-use client::{Http, HttpRequest, Options};
-use machine::{Catalog, NodeId, Status};
+use machine::{NodeId, Status};
 use serde::Deserialize;
 
-use crate::cluster::health::forwarded_credentials;
+use crate::cluster::member_query::query_member;
 use crate::cluster::status::{HealthHeaders, NO_STORE};
 use crate::http::error_sets::AnyProblems;
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::routing::proxy::CLUSTER_HEADER;
 use crate::service::Api;
 
 /// The timeout for another member's counters. It allows a client to poll every second while members are down.
@@ -57,7 +55,7 @@ pub(crate) async fn show(
         let counters = if node == status.node {
             Some(own_counters(api, status))
         } else {
-            member_counters(api, catalog, node, headers).await
+            member_counters(api, node, headers).await
         };
         MemberActivity::new(node.0, catalog.node_name(node), counters)
     });
@@ -74,17 +72,8 @@ fn own_counters(api: &Api, status: &Status) -> ActivityCounters {
     counters
 }
 
-/// Queries another member on behalf of the caller, whose credentials go only to the address in this node's catalog.
-async fn member_counters(api: &Api, catalog: &Catalog, node: NodeId, headers: &HeaderMap) -> Option<ActivityCounters> {
-    let address = &catalog.cluster.nodes.get(&node)?.http_address;
-    let options = Options::new([address]).named("node").deadline(MEMBER_TIME_MAX);
-    let http = Http::new(api.environment.clone(), options).ok()?;
-    let mut request = HttpRequest::get("/v1/activity?local=true");
-    request.headers = forwarded_credentials(headers);
-    // Another node may have the member's address now. It rejects this header if it belongs to another cluster.
-    let cluster = (CLUSTER_HEADER.to_string(), catalog.cluster.id.name());
-    request.headers.push(cluster);
-    let activity: Activity = http.send_once(&request).await.ok()?.json().ok()?;
+async fn member_counters(api: &Api, node: NodeId, headers: &HeaderMap) -> Option<ActivityCounters> {
+    let activity: Activity = query_member(api, node, "/v1/activity?local=true", headers, MEMBER_TIME_MAX).await?;
     let member = activity.members.into_iter().find(|member| member.node == node.0)?;
     member.counters
 }

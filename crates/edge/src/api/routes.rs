@@ -11,7 +11,7 @@ use super::openapi::{self, docs, errors};
 use crate::apps::{
     batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, transform_package, usage,
 };
-use crate::cluster::{copies, entries, health, level, metrics, settings, snapshots, status, watch};
+use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
@@ -62,6 +62,7 @@ routes! {
     get "/v1/access/check" => access::check, To(Administer);
     post "/v1/access/recover" => access::recover, Ownership;
     get "/v1/access/refused" => access::refused, To(Administer);
+    get "/v1/access/refused/members" => member_security::rejections, To(Administer);
     get "/v1/activity" => activity::show, To(See);
     get "/v1/apps" => apps::list, To(See);
     get "/v1/apps/{app}" => apps::show, To(See);
@@ -189,6 +190,7 @@ routes! {
     post "/v1/takeovers/{takeover}/revert/dry-run" => revert_dry_run::at_successor, To(Administer);
     get "/v1/tls" => tls::show, To(See);
     post "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
+    get "/v1/tls/members" => member_security::certificates, To(See);
     get "/v1/tokens" => tokens::list, To(Administer);
     post "/v1/tokens" => tokens::create, To(Administer);
     delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);

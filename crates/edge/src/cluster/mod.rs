@@ -4,6 +4,8 @@ pub(crate) mod copies;
 pub(crate) mod entries;
 pub(crate) mod health;
 pub(crate) mod level;
+pub(crate) mod member_query;
+pub(crate) mod member_security;
 pub(crate) mod metrics;
 pub(crate) mod settings;
 pub(crate) mod snapshots;

@@ -1,4 +1,4 @@
-//! The credentials with which `GET /v1/health` and `GET /v1/activity` query the members, and the data that they reveal.
+//! The credentials with which routes such as `GET /v1/health` query the members, and the data that they reveal.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -33,6 +33,16 @@ async fn members_are_queried_with_the_callers_token() {
     };
     node.add("gateway", &[]).await;
     assert_all_measured(&health(&node, "gateway").await, 2);
+
+    let tls = node.get("/v1/tls/members").await;
+    assert_eq!(tls["members"][1]["tls"]["only"], false, "{tls}");
+
+    let other = node.cluster.nodes()[1].http();
+    let denied = node.send_to(other, "gateway", request("GET", "/v1/roles", "")).await;
+    assert_eq!(denied.status, 403);
+    let lists = node.get("/v1/access/refused/members").await;
+    let has_denial = |member: usize| lists["members"][member]["refused"].to_string().contains("gateway");
+    assert_eq!([has_denial(0), has_denial(1)], [false, true], "{lists}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,6 +67,8 @@ async fn console_works_without_quorum() {
         response.json::<Value>().unwrap()
     };
     get("/v1/status").await;
+    let rejections = node.get("/v1/access/refused/members").await;
+    assert_eq!(rejections["members"][1].get("refused"), Some(&Value::Null));
     assert_eq!(get("/v1/activity").await["members"][1]["counters"], Value::Null);
     assert_eq!(get("/v1/access/allowed?right=read+a+b").await["allowed"], true);
     assert_eq!(get("/v1/access/allowed?right=operate").await["allowed"], false);

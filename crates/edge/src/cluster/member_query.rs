@@ -1,0 +1,33 @@
+//! Reads from another member on behalf of a caller.
+
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use client::{Http, HttpRequest, Options};
+use machine::NodeId;
+use serde::de::DeserializeOwned;
+
+use super::health::forwarded_credentials;
+use crate::routing::proxy::CLUSTER_HEADER;
+use crate::service::Api;
+
+/// Returns a member's JSON response to a `GET`, or `None` if the request fails. The caller's credentials, which are in
+/// `headers`, go only to the address in this node's catalog.
+pub(crate) async fn query_member<T: DeserializeOwned>(
+    api: &Api,
+    node: NodeId,
+    path: &str,
+    headers: &HeaderMap,
+    timeout: Duration,
+) -> Option<T> {
+    let catalog = api.cluster.catalog();
+    let address = &catalog.cluster.nodes.get(&node)?.http_address;
+    let options = Options::new([address]).named("node").deadline(timeout);
+    let http = Http::new(api.environment.clone(), options).ok()?;
+    let mut request = HttpRequest::get(path);
+    request.headers = forwarded_credentials(headers);
+    // Another node may have the member's address now. It rejects this header if it belongs to another cluster.
+    let cluster = (CLUSTER_HEADER.to_string(), catalog.cluster.id.name());
+    request.headers.push(cluster);
+    http.send_once(&request).await.ok()?.json().ok()
+}
