@@ -58,7 +58,7 @@ impl RouteMetrics {
 
     /// Records `count` requests that arrived and completed as one batch.
     pub fn record_batch(&self, count: u64, status: u16, took: Duration) {
-        self.latency.time_each(took, count);
+        self.latency.time_concurrent(took, count);
         if let Some(counter) = self.statuses.get(usize::from(status).saturating_sub(100)) {
             counter.add(count);
         }
@@ -170,5 +170,17 @@ impl EdgeMetrics {
         for (route, metrics) in &routes {
             took.shows(&[("route", route)], &metrics.latency);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batched_requests_record_the_whole_duration() {
+        let route = EdgeMetrics::default().route("frames/submit");
+        route.record_batch(10, 200, Duration::from_millis(5));
+        assert_eq!(route.latency.total(), Duration::from_millis(50));
     }
 }

@@ -89,6 +89,11 @@ impl Histogram {
         self.observe(nanoseconds(took), 1);
     }
 
+    /// Records `count` concurrent operations, each of which lasted `took`.
+    pub fn time_concurrent(&self, took: Duration, count: u64) {
+        self.observe(nanoseconds(took), count);
+    }
+
     /// Records `count` observations of equal duration that add up to `took`.
     pub fn time_each(&self, took: Duration, count: u64) {
         if let Some(each) = nanoseconds(took).checked_div(count) {
