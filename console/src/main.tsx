@@ -24,7 +24,7 @@ if (root) {
       </StrictMode>
     ) : (
       <main className="centered">
-        <p>This browser cannot read large integers exactly. Use Chrome 114, Firefox 135, Safari 18.4 or later.</p>
+        <p>This browser cannot read large integers exactly. Use Chrome 116, Firefox 135, Safari 18.4 or later.</p>
       </main>
     ),
   );

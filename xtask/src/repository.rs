@@ -12,8 +12,16 @@ pub fn root() -> PathBuf {
         .map_or_else(|| PathBuf::from("."), Path::to_path_buf)
 }
 
-/// Names to skip: build output, files left by runs, and `.git`, which is a file in a worktree.
-const IGNORED: [&str; 5] = [".git", "target", "seachange-data", "corpus", "artifacts"];
+/// Names to skip: build output, dependencies, files left by runs, and `.git`, which is a file in a worktree.
+const IGNORED: [&str; 7] = [
+    ".git",
+    "target",
+    "node_modules",
+    "seachange-data",
+    "corpus",
+    "artifacts",
+    "test-results",
+];
 
 /// Returns the sorted paths of all files in the repository, relative to its root and with forward slashes. Nested
 /// repositories, such as worktrees, are excluded.

@@ -76,6 +76,8 @@ export async function send<M extends Method, P extends Path<M>>(
       body: request.body instanceof Blob ? request.body : JSON.stringify(request.body),
       cache: "no-store",
       mode: "same-origin",
+      // Under the page's own policy, no-referrer, a browser may send "Origin: null", which the node rejects.
+      referrerPolicy: "same-origin",
       redirect: "error",
       signal: request.signal ? AbortSignal.any([request.signal, timeout]) : timeout,
     });

@@ -5,6 +5,7 @@ import { apiUrl } from "../api/client";
 import { isInProgress, useAccess, useAllChanges, useHealth, useStatus } from "../api/cluster";
 import { currentToken } from "../api/token";
 import { Button, type Tone } from "../components";
+import { conditionOf } from "./condition";
 import { SECTIONS } from "./sections";
 import { signOut } from "./session";
 import { SignInButton } from "./SignIn";
@@ -19,11 +20,7 @@ function useCondition(): [Tone, string] {
   if (!health.isSuccess) {
     return ["neutral", "Health unknown"];
   }
-  if (health.data.ok) {
-    return ["good", "Healthy"];
-  }
-  const isCritical = health.data.findings.some((finding) => finding.severity === "critical");
-  return isCritical ? ["danger", "Critical"] : ["warning", "Degraded"];
+  return conditionOf(health.data);
 }
 
 export function Sidebar(): ReactNode {

@@ -92,6 +92,7 @@ export async function checkPage(page: Page, name: string): Promise<void> {
     if (directory !== undefined) {
       await page.emulateMedia({ colorScheme });
       await expect(page.locator("html")).toHaveAttribute("data-theme", colorScheme);
+      await page.evaluate(() => scrollTo(0, 0));
       await page.screenshot({ path: join(directory, `${name}-${colorScheme}.png`), fullPage: true });
     }
     // The legacy mode runs in the page itself, which saves opening a second page for each check.

@@ -48,6 +48,10 @@ export class Server {
     }
   }
 
+  get exitCode(): number | null {
+    return this.child.exitCode;
+  }
+
   async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     this.child.kill(signal);
     await this.exited;

@@ -2,23 +2,20 @@ import type { ReactNode } from "react";
 import type { Schemas } from "../../api/types";
 import { Stat } from "../../components";
 import { formatCount, plural } from "../../format";
+import { conditionOf } from "../../shell/condition";
 
 export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
   const { overview, findings } = report;
   const problems = findings.filter(({ severity }) => severity !== "info");
-  const isCritical = problems.some(({ severity }) => severity === "critical");
+  const [tone, condition] = conditionOf(report);
   const voters = overview.members.filter((member) => member.voter);
   const reachable = voters.filter((member) => member.reachable).length;
   const leader = overview.members.find((member) => member.node === overview.leader);
   const mayFail = overview.may_fail;
   return (
     <div className="stats">
-      <Stat
-        label="Health"
-        tone={report.ok ? "good" : isCritical ? "danger" : "warning"}
-        detail={report.ok ? "No problems found" : plural(problems.length, "problem")}
-      >
-        {report.ok ? "Healthy" : isCritical ? "Critical" : "Degraded"}
+      <Stat label="Health" tone={tone} detail={report.ok ? "No problems found" : plural(problems.length, "finding")}>
+        {condition}
       </Stat>
       <Stat
         label="Fault tolerance"
