@@ -2,7 +2,7 @@ import { keepPreviousData, useQuery, type UseQueryResult } from "@tanstack/react
 import { useState } from "react";
 
 import { api } from "../../api/client";
-import { useStatus } from "../../api/cluster";
+import { useHealth } from "../../api/cluster";
 import { hasCode } from "../../api/error";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
@@ -13,10 +13,10 @@ const LIST_POLL_MS = 2000;
 const TAIL_POLL_MS = 1000;
 const RATE_WINDOW_MS = 10_000;
 
-/** Reads the node's local state while it has no leader, because a linearizable read would fail. */
+/** Reads the node's local state while the cluster has no leader, because a linearizable read would fail. */
 function useConsistency(): Schemas["Consistency"] {
-  const status = useStatus().data;
-  return status && status.leader == null ? "stale" : "linearizable";
+  const overview = useHealth().data?.overview;
+  return overview && overview.leader == null ? "stale" : "linearizable";
 }
 
 export function useSources(): UseQueryResult<Source[]> {
