@@ -1,5 +1,5 @@
 import { Pencil, Plus } from "lucide-react";
-import { useMemo, useState, type ReactNode } from "react";
+import { useMemo, useState, type ComponentProps, type ReactNode } from "react";
 import { useNavigate } from "react-router";
 import { nodeNow } from "../../activity/clock";
 import { hasCode } from "../../api/error";
@@ -83,6 +83,12 @@ function ConflictView({ conflict: { current, isAccepted }, text, onAccept }: Con
 
 function scrollIntoView(element: HTMLElement | null): void {
   element?.scrollIntoView({ block: "center" });
+}
+
+/** A text area that React does not write to after it opens. Each write would lay out a large document again. */
+function TextEditor(props: ComponentProps<"textarea">): ReactNode {
+  const [initial] = useState(props.defaultValue);
+  return <textarea {...props} defaultValue={initial} />;
 }
 
 interface EditorProps {
@@ -183,11 +189,11 @@ export function DocumentEditor({ source, target }: EditorProps): ReactNode {
           hint="The text is saved exactly as you type it. If you close this dialog, it is kept as a draft."
           error={error}
         >
-          <textarea
+          <TextEditor
             rows={conflict ? 7 : 14}
             spellCheck={false}
             readOnly={isSaving}
-            value={text}
+            defaultValue={text}
             onChange={(event) => edit({ text: event.target.value })}
           />
         </Field>
