@@ -1,27 +1,41 @@
 /** JSON parsing that loses no digits. `JSON.stringify` writes the results back exactly. */
 
-/** A number that is kept as its source text. */
-export interface RawNumber {
-  readonly rawJSON: string;
-}
-
 interface JsonWithSource {
   parse(text: string, reviver: (key: string, value: unknown, context: { source?: string }) => unknown): unknown;
-  rawJSON(text: string): RawNumber;
-  isRawJSON(value: unknown): value is RawNumber;
+  rawJSON(text: string): unknown;
 }
 
 const json = JSON as unknown as JsonWithSource;
 
 export const supportsExactJson = "rawJSON" in JSON;
 
+/**
+ * A number that is kept as its source text. Any 64-bit field of a response can be one although its type is `number`, so
+ * arithmetic on it must approximate. On a bare result of `JSON.rawJSON`, it would throw.
+ */
+export class RawNumber {
+  constructor(readonly rawJSON: string) {}
+
+  valueOf(): number {
+    return Number(this.rawJSON);
+  }
+
+  toString(): string {
+    return this.rawJSON;
+  }
+
+  toJSON(): unknown {
+    return json.rawJSON(this.rawJSON);
+  }
+}
+
 export function isRawNumber(value: unknown): value is RawNumber {
-  return json.isRawJSON(value);
+  return value instanceof RawNumber;
 }
 
 function parse(text: string, keepsSource: (value: number, source: string) => boolean): unknown {
   return json.parse(text, (_key, value, { source }) =>
-    typeof value === "number" && source !== undefined && keepsSource(value, source) ? json.rawJSON(source) : value,
+    typeof value === "number" && source !== undefined && keepsSource(value, source) ? new RawNumber(source) : value,
   );
 }
 

@@ -14,7 +14,7 @@ export const queryClient = new QueryClient({
       retry: false,
       networkMode: "always",
       gcTime: 30_000,
-      // Structural sharing copies objects by assignment, which drops a `__proto__` key and unwraps a `RawNumber`.
+      // Structural sharing copies objects by assignment, which drops a `__proto__` key.
       structuralSharing: false,
     },
     mutations: { networkMode: "always", gcTime: 0 },
