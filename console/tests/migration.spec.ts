@@ -46,6 +46,13 @@ test("a migration is switched, reverted and finalized", async ({ page, startClus
     await expect(other).toContainText(/Standby.*Healthy/);
     await checkPage(page, "migration-source");
     await open(page, green, "/migration");
+    // A dialog cannot be submitted after its action has become another one.
+    await documents.getByRole("button", { name: "Resume" }).click();
+    const id = /migration (\d+)/.exec(await page.getByRole("dialog").innerText())?.[1] ?? "";
+    await green.request("POST", `/v1/migrations/${id}`, { paused: false });
+    await expect(page.getByRole("dialog").getByRole("alert")).toContainText("changed after you opened");
+    await page.keyboard.press("Escape");
+    await act(page, "Pause", documents);
     await act(page, "Resume", documents);
     await expect(documents.getByRole("row", { name: /^books/ })).toContainText("3 of 3");
   });
@@ -89,6 +96,11 @@ test("a migration is switched, reverted and finalized", async ({ page, startClus
     await page.getByRole("link", { name: /^Takeover/ }).click();
     await expect(page.getByRole("table", { name: "Events" })).toContainText(/revert/i);
     await checkPage(page, "migration-reverted");
+    // The Changes page shows the successor's takeover, whose id means nothing in this cluster.
+    await open(page, green, "/changes?kind=takeover");
+    await page.getByRole("link", { name: /^Take over/ }).click();
+    await expect(region("Details").getByRole("link")).toHaveAttribute("href", "#/migration");
+    await open(page, green, "/migration");
   });
 
   await test.step("switch again, and finalize", async () => {

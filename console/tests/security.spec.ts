@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import type { Locator, Page } from "@playwright/test";
+import type { Locator, Page, Route } from "@playwright/test";
 import { checkPage, expect, HTML, open, test } from "./support";
 import { Cluster } from "./support/cluster";
 import { BINARY } from "./support/process";
@@ -81,12 +81,25 @@ test("sign-in keeps the view and stores no token", async ({ page, startCluster }
 test("an administrator manages roles and tokens", async ({ page, startCluster }) => {
   const cluster = await startCluster();
   const dialog = page.getByRole("dialog");
-  await open(page, cluster, "/security/roles", await cluster.secure());
+  await cluster.secure();
+  const newToken = (options = "") =>
+    cluster.request<{ id: string; token: string }>(
+      "POST",
+      "/v1/tokens",
+      `{"principal": "admin", "roles": []${options}}`,
+    );
+  // A page must not fail on a time beyond 2^53.
+  const [first, second] = [await newToken(), await newToken(', "expires_at_ms": 9007199254740993')];
+  await open(page, cluster, "/security/roles", first.token);
 
   await test.step("roles", async () => {
     await button(page, "New role").click();
     await dialog.getByLabel("Name").fill("clerk");
     await dialog.getByLabel("Grants").fill("send ledger transfer");
+    // The dialog keeps its text while the user replaces a token that is no longer accepted.
+    await cluster.request("DELETE", `/v1/tokens/${first.id}`);
+    await signIn(page, second.token);
+    await expect(dialog.getByLabel("Grants")).toHaveValue("send ledger transfer");
     await button(dialog, "Create").click();
     await button(page, "Edit clerk").click();
     await dialog.getByLabel("Grants").fill("send ledger transfer\nread ledger accounts");
@@ -106,7 +119,18 @@ test("an administrator manages roles and tokens", async ({ page, startCluster })
     await dialog.getByLabel("Name").fill("clerk");
     await button(dialog, "Create").click();
     await expect(dialog.getByRole("alert")).toContainText("already exists");
-    await button(dialog, "Cancel").click();
+
+    // A write that outlives its dialog cannot be repeated, and its failure is still reported.
+    const held = new Promise<Route>((resolve) => void page.route(/\/v1\/roles\/teller$/, resolve, { times: 1 }));
+    await dialog.getByLabel("Name").fill("teller");
+    await button(dialog, "Create").click();
+    const request = await held;
+    await page.keyboard.press("Escape");
+    await expect(button(page, "New role")).toHaveAccessibleDescription(/still in progress/);
+    await request.abort();
+    await expect(page.getByRole("alert")).toContainText("New role. The outcome is unknown");
+    await button(page, "Dismiss").click();
+
     await button(page, "Delete clerk").click();
     await button(dialog, "Delete").click();
     await expect(page.getByRole("row", { name: "clerk" })).toHaveCount(0);

@@ -16,8 +16,12 @@ export class ApiError extends Error {
 
   /** Whether a write may have taken effect despite this error. */
   get isOutcomeUnknown(): boolean {
-    return ["unreachable", "outcome_unknown", "timeout"].includes(this.code);
+    return ["unreachable", "outcome_unknown", "timeout", "internal", "unrecognised"].includes(this.code);
   }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
 export function hasCode(error: unknown, ...codes: string[]): error is ApiError {

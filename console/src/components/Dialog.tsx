@@ -1,7 +1,10 @@
 import { X } from "lucide-react";
-import { useId, useLayoutEffect, useRef, type ReactNode } from "react";
+import { createContext, use, useId, useLayoutEffect, useRef, type ReactNode } from "react";
 import { createPortal } from "react-dom";
 import { Button } from "./Button";
+
+/** Whether the console is hidden behind the sign-in page, which an open modal dialog would make inert. */
+export const IsSuspended = createContext(false);
 
 interface DialogProps {
   title: ReactNode;
@@ -14,18 +17,22 @@ interface DialogProps {
 export function Dialog({ title, wide, onClose, children }: DialogProps): ReactNode {
   const element = useRef<HTMLDialogElement>(null);
   const titleId = useId();
+  const isSuspended = use(IsSuspended);
   useLayoutEffect(() => {
+    if (isSuspended) {
+      return;
+    }
     const dialog = element.current;
     dialog?.showModal();
     dialog?.querySelector<HTMLElement>("input, textarea, select")?.focus();
     return () => dialog?.close();
-  }, []);
+  }, [isSuspended]);
   return createPortal(
     <dialog
       ref={element}
       className={wide ? "dialog dialog-wide" : "dialog"}
       aria-labelledby={titleId}
-      onClose={(event) => event.target === element.current && !element.current.open && onClose()}
+      onClose={(event) => event.target === element.current && !element.current.open && !isSuspended && onClose()}
     >
       <div className="dialog-header">
         <h2 id={titleId}>{title}</h2>

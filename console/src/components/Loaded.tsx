@@ -4,6 +4,16 @@ import { useRef, type ReactNode } from "react";
 import { ApiError } from "../api/error";
 import { ErrorNotice } from "./Notice";
 
+export function Loading(): ReactNode {
+  return (
+    <div className="loading" role="status" aria-label="Loading">
+      <span />
+      <span />
+      <span />
+    </div>
+  );
+}
+
 interface LoadedProps<T> {
   query: UseQueryResult<T>;
   children: (data: T) => ReactNode;
@@ -17,7 +27,9 @@ export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
     lastError.current = query.error;
   }
   const error = lastError.current;
-  const isRejected = error instanceof ApiError && error.status >= 400 && error.status < 500 && error.status !== 429;
+  // After status 401, the user can sign in again, and expects the forms below to have kept their text.
+  const isRejected =
+    error instanceof ApiError && error.status >= 400 && error.status < 500 && ![401, 429].includes(error.status);
   if (error && (query.data === undefined || isRejected)) {
     return (
       <div className="load-error">
@@ -26,13 +38,7 @@ export function Loaded<T>({ query, children }: LoadedProps<T>): ReactNode {
     );
   }
   if (query.data === undefined) {
-    return (
-      <div className="loading" role="status" aria-label="Loading">
-        <span />
-        <span />
-        <span />
-      </div>
-    );
+    return <Loading />;
   }
   return (
     <>

@@ -1,6 +1,6 @@
 import { CircleAlert, CircleCheck, Info, TriangleAlert } from "lucide-react";
 import type { ReactNode } from "react";
-import { ApiError } from "../api/error";
+import { ApiError, messageOf } from "../api/error";
 import { sentence } from "../format";
 import type { Tone } from "./Badge";
 
@@ -36,7 +36,7 @@ export function Message({ text }: { text: string }): ReactNode {
 export function ErrorNotice({ error, title }: { error: unknown; title?: string }): ReactNode {
   return (
     <Notice tone="danger" title={title} alert>
-      <Message text={error instanceof Error ? error.message : String(error)} />
+      <Message text={messageOf(error)} />
       {error instanceof ApiError && error.status > 0 && <code className="error-code">{error.code}</code>}
     </Notice>
   );

@@ -2,7 +2,7 @@ import { LockKeyhole } from "lucide-react";
 import type { ReactNode } from "react";
 import { usePermission } from "../api/permission";
 import { Card } from "./Card";
-import { Empty } from "./Loaded";
+import { Empty, Loading } from "./Loaded";
 
 interface PermittedProps {
   permission: string;
@@ -15,11 +15,7 @@ interface PermittedProps {
 export function Permitted({ permission, purpose, children }: PermittedProps): ReactNode {
   const { isPending, reason } = usePermission(permission);
   if (isPending) {
-    return (
-      <div className="loading" role="status" aria-label="Loading">
-        <span />
-      </div>
-    );
+    return <Loading />;
   }
   if (reason === undefined) {
     return children;

@@ -7,7 +7,7 @@ export { Dialog } from "./Dialog";
 export { Diff } from "./Diff";
 export { Checkbox, Field } from "./Field";
 export { Json } from "./Json";
-export { Empty, Loaded } from "./Loaded";
+export { Empty, Loaded, Loading } from "./Loaded";
 export { ErrorNotice, Message, Notice } from "./Notice";
 export { NotFound, Page, Tabs } from "./Page";
 export { Progress } from "./Progress";

@@ -1,5 +1,7 @@
 /** Command lines that are safe to paste into a POSIX shell. */
 
+import { currentToken } from "../api/token";
+
 type Word = string | number | false | null | undefined;
 
 // A terminal interprets control characters when they are pasted, and bidirectional controls disguise a command.
@@ -29,4 +31,11 @@ export function shellCommand(...words: (Word | Word[])[]): string {
 /** Returns a `seachange` command line. */
 export function cli(...words: (Word | Word[])[]): string {
   return shellCommand("seachange", ...words);
+}
+
+/** Returns a curl command for a request that the CLI cannot send. It names the token's variable, never the token. */
+export function curl(method: string, relativeUrl: string, body?: string): string {
+  const url = new URL(relativeUrl, location.href).href;
+  const command = shellCommand("curl", "-X", method, url, body !== undefined && ["-d", body]);
+  return currentToken() === undefined ? command : `${command} -H "Authorization: Bearer $SEACHANGE_TOKEN"`;
 }

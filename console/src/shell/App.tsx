@@ -1,10 +1,13 @@
 import "./shell.css";
+import { focusManager } from "@tanstack/react-query";
 import { useEffect, useRef, type ReactNode } from "react";
 import { Route, Routes, useLocation } from "react-router";
 import { useHistoryRecorder } from "../activity/history";
 import { useStatus } from "../api/cluster";
 import { hasCode } from "../api/error";
+import { currentToken } from "../api/token";
 import { NotFound } from "../components";
+import { IsSuspended } from "../components/Dialog";
 import { Toasts } from "../components/Toasts";
 import { Banners } from "./Banners";
 import { ErrorBoundary } from "./ErrorBoundary";
@@ -27,13 +30,30 @@ function Session(): ReactNode {
   } else if (status.isSuccess) {
     rejection.current = undefined;
   }
-  if (rejection.current) {
-    return <SignInPage error={rejection.current} />;
-  }
-  if (!status.isFetched) {
+  const error = rejection.current;
+  // If a token expires, the console is only hidden, so that its forms keep their text until the user signs in again.
+  const isSuspended = error !== undefined && currentToken() !== undefined && status.data !== undefined;
+  useEffect(() => {
+    // This pauses all polling, as in a hidden tab. The node would record each rejected request.
+    focusManager.setFocused(isSuspended ? false : undefined);
+    return () => focusManager.setFocused(undefined);
+  }, [isSuspended]);
+
+  if (!error && !status.isFetched) {
     return <main className="centered muted">Connecting…</main>;
   }
-  return <Frame />;
+  return (
+    <>
+      {(!error || isSuspended) && (
+        <IsSuspended value={isSuspended}>
+          <div hidden={isSuspended}>
+            <Frame />
+          </div>
+        </IsSuspended>
+      )}
+      {error && <SignInPage error={error} />}
+    </>
+  );
 }
 
 function HistoryRecorder(): null {

@@ -40,7 +40,9 @@ export function Banners(): ReactNode {
       )}
       {successor.length > 0 && (
         <Notice tone="info" title="Another cluster has taken over.">
-          This cluster forwards client requests to {successor.join(", ")}. See <Link to="/migration">Migration</Link>.
+          This cluster forwards client requests to {successor.join(", ")}. The overview, the members and the{" "}
+          <Link to="/migration">migration</Link> are those of this cluster. The other pages show and change its
+          successor.
         </Notice>
       )}
       {status.data.binary !== firstRelease.current && (

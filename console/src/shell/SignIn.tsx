@@ -38,7 +38,11 @@ function SignInForm(): ReactNode {
 /** Replaces the console while the node rejects the user. The URL is unchanged, so signing in opens the same view. */
 export function SignInPage({ error }: { error: Error }): ReactNode {
   useEffect(() => {
+    const { title } = document;
     document.title = "Sign in · Seachange";
+    return () => {
+      document.title = title;
+    };
   }, []);
   return (
     <main className="centered">

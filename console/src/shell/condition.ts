@@ -1,8 +1,13 @@
 import type { Schemas } from "../api/types";
 import type { Tone } from "../components";
 
+interface Summary {
+  ok: boolean;
+  findings: Pick<Schemas["HealthFinding"], "severity" | "code">[];
+}
+
 /** Summarizes a health report as a tone and a label. */
-export function conditionOf({ ok, findings }: Schemas["HealthReport"]): [Tone, string] {
+export function conditionOf({ ok, findings }: Summary): [Tone, string] {
   if (ok) {
     return ["good", "Healthy"];
   }

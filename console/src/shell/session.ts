@@ -2,9 +2,11 @@
 
 import { useSyncExternalStore } from "react";
 import { api } from "../api/client";
-import { queryClient } from "../api/query";
+import { lastKnownUser } from "../api/cluster";
+import { queryClient, refresh } from "../api/query";
 import { Store } from "../api/store";
-import { setToken } from "../api/token";
+import { currentToken, setToken } from "../api/token";
+import { clearToasts } from "../components/Toasts";
 
 /** Increases whenever the user changes. The console's components start afresh for each value. */
 const generation = new Store(0);
@@ -16,16 +18,29 @@ export function useSessionGeneration(): number {
 function startSession(token: string | undefined): void {
   setToken(token);
   queryClient.clear();
+  clearToasts();
   generation.set(generation.get() + 1);
 }
 
-/** Checks `token` with the node, and uses it for all later requests. */
+/** Returns whether `headers` authenticate the principal that is signed in. */
+async function isSameUser(headers: Record<string, string>): Promise<boolean> {
+  const user = currentToken() === undefined ? undefined : lastKnownUser();
+  return user !== undefined && (await api.get("/v1/access", { headers }).catch(() => undefined))?.you === user;
+}
+
+/** Checks `token` with the node, and uses it for all later requests. A user who replaces a token keeps unsaved text. */
 export async function signIn(token: string): Promise<void> {
   if (!/^[!-~]+$/.test(token)) {
     throw new Error("This is not a token, because it contains spaces or characters outside ASCII.");
   }
-  await api.get("/v1/status", { headers: { authorization: `Bearer ${token}` } });
-  startSession(token);
+  const headers = { authorization: `Bearer ${token}` };
+  await api.get("/v1/status", { headers });
+  if (await isSameUser(headers)) {
+    setToken(token);
+    refresh();
+  } else {
+    startSession(token);
+  }
 }
 
 export function signOut(): void {

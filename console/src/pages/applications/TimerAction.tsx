@@ -3,7 +3,7 @@ import { api, apiUrl } from "../../api/client";
 import { hasCode } from "../../api/error";
 import type { Schemas } from "../../api/types";
 import { Action } from "../../components";
-import { cli, shellCommand } from "../../format/shell";
+import { cli, curl } from "../../format/shell";
 
 /** The number of keys that one request can name. */
 const BATCH_MAX = 64;
@@ -61,8 +61,7 @@ function commandOf(app: string, verb: Verb, row?: Row): string {
     return cli("app", "timers", verb, app, row.key.startsWith("-") && "--", row.key);
   }
   // The CLI accepts only keys that are text.
-  const url = new URL(apiUrl(`/v1/apps/{app}/timers/failed/${verb}`, { app }), location.href);
-  return shellCommand("curl", "-d", JSON.stringify(keysOf([row])), url.href);
+  return curl("POST", apiUrl(`/v1/apps/{app}/timers/failed/${verb}`, { app }), JSON.stringify(keysOf([row])));
 }
 
 /** Retries or cancels one failed timer, or all of them if there is no `row`. */

@@ -4,7 +4,7 @@ import { Link } from "react-router";
 import { isInProgress } from "../../api/cluster";
 import { Notice } from "../../components";
 import { formatCount, plural } from "../../format";
-import { hasBlocker, isBeforeSwitch, movesOf, type Change } from "./change";
+import { hasBlocker, isBeforeSwitch, migrationPath, movesOf, type Change } from "./change";
 import { usePartialRows } from "./partialRows";
 import { PartialRowWarnings } from "./PartialRowWarnings";
 import { StepAction } from "./StepAction";
@@ -42,7 +42,15 @@ function Approve({ change }: { change: Change }): ReactNode {
     ? "The change switches as soon as nothing else blocks it, and is finalized at once."
     : "The change switches as soon as nothing else blocks it. You cannot withdraw the approval, but you can revert the upgrade until it is finalized.";
   return (
-    <StepAction change={change} step="approve" icon={ThumbsUp} variant="primary" undo={{ possible: !isFinal, detail }}>
+    <StepAction
+      change={change}
+      step="approve"
+      icon={ThumbsUp}
+      variant="primary"
+      // An approval covers every finding, including one that appears while the dialog is open.
+      subject={String(findings.length)}
+      undo={{ possible: !isFinal, detail }}
+    >
       <p>You accept these findings:</p>
       <ul>
         {findings.map((finding) => (
@@ -69,9 +77,8 @@ function Abort({ change }: { change: Change }): ReactNode {
       {change.kind === "migration" && (
         <Notice tone="warning" title="An abort does not notify the source cluster.">
           It may continue to record changes for this cluster. To notify it too, use the{" "}
-          <Link to={`/migration/${change.id}`}>migration's page</Link> or{" "}
-          <code>seachange migrate stop {change.id}</code>. If the copy has not been verified yet, copied rows can
-          violate a unique index.
+          <Link to={migrationPath(change)}>migration's page</Link> or <code>seachange migrate stop {change.id}</code>.
+          If the copy has not been verified yet, copied rows can violate a unique index.
         </Notice>
       )}
     </StepAction>
@@ -146,7 +153,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
 
 /** The steps that the change's kind and stage allow. */
 export function Actions({ change, onWarnings }: ActionsProps): ReactNode {
-  const { id, kind, stage } = change;
+  const { kind, stage } = change;
   if (!isInProgress(change) || !ABORT_EFFECTS.has(kind)) {
     return null;
   }
@@ -158,9 +165,9 @@ export function Actions({ change, onWarnings }: ActionsProps): ReactNode {
         <Decisions change={change} onWarnings={onWarnings} />
       )}
       {(kind === "migration" || kind === "takeover") && (
-        <Link className="button button-primary" to={`/migration/${id}`}>
+        <Link className="button button-primary" to={migrationPath(change)}>
           <ArrowLeftRight size={15} aria-hidden />
-          {stage === "switched" ? "Revert or finalize" : "Open the migration"}
+          {stage === "switched" && !change.isRemote ? "Revert or finalize" : "Open the migration"}
         </Link>
       )}
     </>

@@ -8,7 +8,7 @@ import { ChangeView, PARENTS } from "./ChangeView";
 
 const LIVE_POLL_MS = 1000;
 
-export function ChangePage({ id }: { id: number }): ReactNode {
+export function ChangePage({ id, isRemote }: { id: number; isRemote: boolean }): ReactNode {
   const list = useAllChanges();
   const listed = list.data?.changes.find((change) => change.id === id);
   // Only application changes have a record of their own.
@@ -25,12 +25,12 @@ export function ChangePage({ id }: { id: number }): ReactNode {
   );
 
   if (listed && !isUpgrade) {
-    return <ChangeView change={listed} staleness={list.error} />;
+    return <ChangeView change={{ ...listed, isRemote }} staleness={list.error} />;
   }
   if (listed && upgrade) {
     const { stage, switch_index, confirm_by_ms, readiness, blockers, history } = upgrade;
     const change = { ...listed, stage, switch_index, confirm_by_ms, readiness, blockers, history, upgrade, app };
-    return <ChangeView change={change} staleness={record.error} />;
+    return <ChangeView change={{ ...change, isRemote }} staleness={record.error} />;
   }
   return (
     <Page title={`Change ${id}`} parents={PARENTS}>

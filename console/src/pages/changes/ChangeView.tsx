@@ -62,7 +62,7 @@ export function ChangeView({ change, staleness }: { change: Change; staleness?: 
   const [warnings, setWarnings] = useState<string[]>([]);
   const partialRows = usePartialRows(change);
   const planned = change.history[0];
-  const chart = <Throughput change={change} />;
+  const chart = !change.isRemote && <Throughput change={change} />;
   const hasSwitched = change.switch_index != null;
   return (
     <Page
@@ -72,6 +72,7 @@ export function ChangeView({ change, staleness }: { change: Change; staleness?: 
       description={
         <>
           {kindLabel(change.kind)} change {change.id}
+          {change.isRemote && " in the successor cluster"}
           {planned && (
             <>
               {" · planned "}
@@ -104,8 +105,8 @@ export function ChangeView({ change, staleness }: { change: Change; staleness?: 
           <Rehearsal change={change} />
           <Verification change={change} />
           <TableWork change={change} />
-          <CatchUp change={change} />
-          {change.kind === "migration" && <MigrationCopy id={change.id} />}
+          {!change.isRemote && <CatchUp change={change} />}
+          {change.kind === "migration" && !change.isRemote && <MigrationCopy id={change.id} />}
           {!hasSwitched && chart}
           <History events={change.history} />
         </div>

@@ -35,7 +35,7 @@ function statusOf(change: Change, { name, readiness, health }: NodeRow): [label:
 /** Shows each node's readiness, for the kinds of change that nodes prepare. */
 export function Nodes({ change }: { change: Change }): ReactNode {
   const overview = useHealth().data?.overview;
-  const members = isInProgress(change) ? (overview?.members ?? []) : [];
+  const members = isInProgress(change) && !change.isRemote ? (overview?.members ?? []) : [];
   const names = new Set([...change.readiness, ...members.filter((member) => member.voter)].map(({ name }) => name));
   if (!["application", "security"].includes(change.kind) || names.size === 0) {
     return null;
@@ -66,7 +66,8 @@ export function Nodes({ change }: { change: Change }): ReactNode {
             kind: "wide",
             cell: ({ name, health }) => (
               <>
-                <Link to="/members">{name}</Link> {health?.role === "leader" && <span className="muted">leader</span>}
+                {change.isRemote ? name : <Link to="/members">{name}</Link>}{" "}
+                {health?.role === "leader" && <span className="muted">leader</span>}
               </>
             ),
           },

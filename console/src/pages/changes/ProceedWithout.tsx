@@ -17,8 +17,9 @@ export function ProceedWithout({ change }: { change: Change }): ReactNode {
   if (awaited.length === 0) {
     return null;
   }
-  const isDown = (name: string): boolean => members.some((member) => member.name === name && !member.reachable);
-  const nodes = awaited.filter((name) => choices.get(name) ?? isDown(name));
+  const isDown = (name: string): boolean =>
+    !change.isRemote && members.some((member) => member.name === name && !member.reachable);
+  const nodes = awaited.filter((name) => choices.get(name));
   return (
     <Action
       label="Proceed without voters"
@@ -32,7 +33,7 @@ export function ProceedWithout({ change }: { change: Change }): ReactNode {
       invalidReason={nodes.length === 0 ? "Select at least one voter." : undefined}
       run={() => api.post("/v1/changes/{change}/without", { path: { change: change.id }, body: { nodes } })}
       success={`Change ${change.id} proceeds without ${nodes.join(", ")}.`}
-      onOpenChange={() => setChoices(new Map())}
+      onOpenChange={() => setChoices(new Map(awaited.map((name) => [name, isDown(name)])))}
     >
       <p>
         The other voters must form a quorum. An excluded voter prepares the version when it returns, and applies no

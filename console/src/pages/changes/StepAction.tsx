@@ -18,6 +18,8 @@ interface StepActionProps {
   change: Change;
   step: keyof typeof PARTICIPLES;
   undo: Undo;
+  /** See `Action`. */
+  subject?: string;
   icon: LucideIcon;
   variant?: "primary" | "danger";
   /** Receives the warnings in the node's response. */

@@ -10,6 +10,8 @@ export interface Change extends AnyChange {
   upgrade?: Schemas["ChangeRecord"];
   /** The application of `upgrade`. It is absent while it loads, and after an aborted installation. */
   app?: Schemas["ApplicationInfo"];
+  /** Whether the change is in the successor's log. The node's members, activity and migrations then do not apply to it. */
+  isRemote?: boolean;
 }
 
 const KIND_LABELS = new Map([
@@ -65,19 +67,24 @@ export function permissionOf({ kind, upgrade }: Change): string {
   return kind === "security" ? "administer" : "operate";
 }
 
+/** Returns the page of a migration or takeover. Only this cluster's own have one, because ids differ between clusters. */
+export function migrationPath({ id, isRemote }: Pick<Change, "id" | "isRemote">): string {
+  return isRemote ? "/migration" : `/migration/${id}`;
+}
+
 /** Returns the section of the console that manages the change's subject. */
-export function homeOf({ id, kind, upgrade }: Change): { label: string; to: string } | undefined {
+export function homeOf({ id, kind, upgrade, isRemote }: Change): { label: string; to: string } | undefined {
   switch (kind) {
     case "application":
       return upgrade && { label: upgrade.application, to: `/applications/${encodeURIComponent(upgrade.application)}` };
     case "members":
     case "level":
-      return { label: "Members", to: "/members" };
+      return isRemote ? undefined : { label: "Members", to: "/members" };
     case "security":
       return { label: "Security", to: "/security" };
     case "migration":
     case "takeover":
-      return { label: "Migration", to: `/migration/${id}` };
+      return { label: "Migration", to: migrationPath({ id, isRemote }) };
     default:
       return undefined;
   }

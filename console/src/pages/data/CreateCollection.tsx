@@ -2,10 +2,9 @@ import { Plus, X } from "lucide-react";
 import { useState, type ReactNode } from "react";
 import { useNavigate } from "react-router";
 import { api, apiUrl } from "../../api/client";
-import { currentToken } from "../../api/token";
 import type { Schemas } from "../../api/types";
 import { Action, Button, Checkbox, Field } from "../../components";
-import { shellCommand } from "../../format/shell";
+import { curl } from "../../format/shell";
 import { compact, syntaxError } from "./jsonText";
 import { tablePath } from "./keys";
 import { DOCUMENTS, readCollections } from "./source";
@@ -41,13 +40,6 @@ function rulesOf(form: typeof EMPTY_FORM): string | undefined {
   const schema = syntaxError(form.schema) === undefined && `"schema":${compact(form.schema)}`;
   const members = [JSON.stringify(rules).slice(1, -1), schema].filter(Boolean);
   return members.length > 0 ? `{${members.join(",")}}` : undefined;
-}
-
-/** Returns a curl command, because the CLI has no command for collections. */
-function curlCommand(collection: string, rules: string | undefined): string {
-  const url = new URL(apiUrl(ROUTE, { collection }), location.href).href;
-  const command = shellCommand("curl", "-X", "PUT", url, rules !== undefined && ["-d", rules]);
-  return currentToken() === undefined ? command : `${command} -H "Authorization: Bearer $SEACHANGE_TOKEN"`;
 }
 
 function IndexFields({ indexes, onChange }: { indexes: IndexForm[]; onChange: (all: IndexForm[]) => void }): ReactNode {
@@ -116,7 +108,7 @@ export function CreateCollection(): ReactNode {
       permission={`change ${DOCUMENTS}`}
       invalidReason={isNamed ? schemaError : "Enter a valid name."}
       undo={{ possible: true, detail: "You can drop the collection with a DELETE request to the same URL." }}
-      command={curlCommand(isNamed ? name : "NAME", rules)}
+      command={curl("PUT", apiUrl(ROUTE, { collection: isNamed ? name : "NAME" }), rules)}
       run={create}
       onDone={open}
     >

@@ -3,6 +3,7 @@
 import { useQuery } from "@tanstack/react-query";
 import { useEffect, useRef, useState, type ReactNode } from "react";
 import { api } from "../../api/client";
+import { messageOf } from "../../api/error";
 import { Button } from "../../components";
 import { formatCount } from "../../format";
 import type { Source } from "./source";
@@ -57,7 +58,7 @@ export function RowCount({ source, pollMs = false }: { source: Source; pollMs?: 
       } while (cursor !== undefined);
       setFull({ rows, isComplete: true });
     } catch (error) {
-      setFull({ rows, isComplete: false, error: error instanceof Error ? error.message : String(error) });
+      setFull({ rows, isComplete: false, error: messageOf(error) });
     }
   };
 

@@ -17,10 +17,10 @@ const NAME_RULE = "Use 1 to 64 characters from a-z, 0-9, - and _, starting with 
 /** Predicts the fault tolerance. A dry run cannot, because it requires a node that has already joined. */
 function predict(voters: Member[], name: string, isLearner: boolean): Step[] {
   const old = voters.map((voter) => voter.name);
-  const before = mayFail(voters.length, voters.filter(isUp).length);
+  const before = mayFail(voters.length, voters.filter(isUp));
   const remaining = voters.filter((voter) => voter.name !== name);
   const names = isLearner ? old : [...remaining.map((voter) => voter.name), name];
-  const after = isLearner ? before : mayFail(names.length, remaining.filter(isUp).length + 1);
+  const after = isLearner ? before : mayFail(names.length, remaining.filter(isUp), 1);
   const during = before === null || after === null ? null : Math.min(before, after);
   return [
     { when: "before", voters: [old], may_fail: before },

@@ -92,7 +92,7 @@ export function MemberList({ status }: { status: Schemas["StatusDetails"] }): Re
           ]}
         />
       </Card>
-      {roster.blockedReason === undefined && <MembershipChanges isRetired={Boolean(status.served_at?.length)} />}
+      {roster.blockedReason === undefined && <MembershipChanges />}
     </Page>
   );
 }

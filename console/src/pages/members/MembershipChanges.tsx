@@ -1,16 +1,17 @@
 import { GitBranch } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router";
-import { useApi } from "../../api/query";
+import { useIsRetired, useOwnChanges } from "../../api/cluster";
 import { Card, Empty, Loaded, Message, RelativeTime, StageBadge, Table } from "../../components";
 import { sentence } from "../../format";
 
 const SHOWN = 8;
 
-/** Lists the latest membership changes. `isRetired` means that another cluster has taken over from this one. */
-export function MembershipChanges({ isRetired }: { isRetired: boolean }): ReactNode {
-  // A retired cluster would otherwise forward the request, and list its successor's changes.
-  const query = useApi("/v1/changes/all", isRetired ? { headers: { "Seachange-Here": "1" } } : undefined);
+/** Lists this cluster's latest membership changes. */
+export function MembershipChanges(): ReactNode {
+  const query = useOwnChanges();
+  // At a retired cluster, a change's page would show the successor's change with the same id.
+  const isRetired = useIsRetired();
   return (
     <Card title="Membership changes" flush>
       <Loaded query={query}>

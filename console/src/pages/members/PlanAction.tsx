@@ -23,6 +23,7 @@ interface PlanActionProps {
   /** The advanced options that apply to this plan. */
   advanced: ("oneStep" | "joinFirst")[];
   isDangerous?: boolean;
+  onOpen?: () => void;
   children?: ReactNode;
 }
 
@@ -82,6 +83,9 @@ export function PlanAction(props: PlanActionProps): ReactNode {
       onOpenChange={(open) => {
         setIsOpen(open);
         setOptions(NO_OPTIONS);
+        if (open) {
+          props.onOpen?.();
+        }
       }}
       run={() => api.post("/v1/members", { body: { ...request, reason: options.reason || undefined } })}
       success="The membership change has started."

@@ -32,7 +32,7 @@ async function waitForLeader(isWanted: (node: number) => boolean): Promise<boole
 /** Returns the fault tolerance if the voters that are drained, and `stopped`, do not run. */
 function step(when: string, voters: Member[], stopped?: Member): Step {
   const up = voters.filter((voter) => isUp(voter) && !voter.drained && voter.node !== stopped?.node);
-  return { when, voters: [voters.map(({ name }) => name)], may_fail: mayFail(voters.length, up.length) };
+  return { when, voters: [voters.map(({ name }) => name)], may_fail: mayFail(voters.length, up) };
 }
 
 export function TransferLeadership({ member, roster }: MemberProps): ReactNode {

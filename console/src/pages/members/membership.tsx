@@ -56,7 +56,7 @@ export function Remove({ member, roster }: MemberProps): ReactNode {
 export function Replace({ member, roster }: MemberProps): ReactNode {
   const [selected, setSelected] = useState<number>();
   const candidates = roster.members.filter(({ voter }) => !voter);
-  const incoming = candidates.find(({ node }) => node === selected) ?? candidates[0];
+  const incoming = candidates.find(({ node }) => node === selected);
   const join = roster.voters.find(({ node, health }) => node !== member.node && health?.reachable);
   return (
     <PlanAction
@@ -67,14 +67,16 @@ export function Replace({ member, roster }: MemberProps): ReactNode {
       words={["replace", argumentOf(member, roster), incoming ? argumentOf(incoming, roster) : "NEW"]}
       undo={PERMANENT}
       advanced={incoming ? ["joinFirst"] : []}
+      onOpen={() => setSelected(candidates[0]?.node)}
     >
       <RemovalEffects member={member} />
-      {incoming ? (
+      {candidates.length > 0 ? (
         <Field
           label="Replacement"
           hint="It becomes a voter when it has caught up, in the step that removes this member."
         >
-          <select value={incoming.node} onChange={(event) => setSelected(Number(event.target.value))}>
+          <select value={incoming?.node ?? ""} onChange={(event) => setSelected(Number(event.target.value))}>
+            {!incoming && <option value="">Choose…</option>}
             {candidates.map(({ node, name, zone }) => (
               <option key={node} value={node}>
                 {name} (node {node}

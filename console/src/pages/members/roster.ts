@@ -60,8 +60,12 @@ export function isUp({ health }: Member): boolean {
   return health === undefined || (health.reachable && health.parked == null);
 }
 
-/** Returns the number of further failures that a set of voters tolerates, or null if it has no quorum. */
-export function mayFail(voters: number, up: number): number | null {
-  const spare = up - (Math.floor(voters / 2) + 1);
-  return spare < 0 ? null : spare;
+/**
+ * Returns the number of further failures that `voters` voters tolerate while `up` and `added` new ones run, or null if
+ * they have no quorum. As in the health report, a voter that is not ready adds no tolerance.
+ */
+export function mayFail(voters: number, up: Member[], added = 0): number | null {
+  const majority = Math.floor(voters / 2) + 1;
+  const ready = up.filter(({ health }) => health?.not_ready == null);
+  return up.length + added < majority ? null : Math.max(0, ready.length + added - majority);
 }

@@ -3,6 +3,7 @@
 import { SearchX } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link, useLocation, useParams } from "react-router";
+import { HERE } from "../../api/cluster";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
 import { Card, Empty, Facts, Loaded, Message, Notice, Page, StageBadge, Table } from "../../components";
@@ -11,7 +12,7 @@ import { cli } from "../../format/shell";
 import type { StopState } from "./controls";
 import { CopyCard, CopyState } from "./CopyCard";
 import { PairView } from "./Overview";
-import { atThisCluster, HERE, useIncoming, type Local, type Takeover } from "./pair";
+import { atThisCluster, useIncoming, type Local, type Takeover } from "./pair";
 
 const PARENTS: [string, string][] = [["Migration", "/migration"]];
 

@@ -5,6 +5,7 @@ import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
 import { Badge, Card, Facts, Message, type Tone } from "../../components";
 import { formatDuration } from "../../format";
+import { conditionOf } from "../../shell/condition";
 import { describeTolerance } from "../members/Tolerance";
 import type { Copy, Pair } from "./pair";
 
@@ -44,12 +45,12 @@ function dutyOf({ servedBy, copies, isUnreachable }: Side): [Tone, string, strin
 
 function Health({ health }: { health: Schemas["PeerClusterHealth"] }): ReactNode {
   const problems = health.findings.filter(({ severity }) => severity !== "info");
-  const isCritical = problems.some(({ severity }) => severity === "critical");
+  const [tone, condition] = conditionOf(health);
   return (
     <span className="row">
-      <span className={health.ok ? "text-good" : isCritical ? "text-danger" : "text-warning"}>
+      <span className={`text-${tone}`}>
         <span className="dot" />
-        {health.ok ? "Healthy" : isCritical ? "Critical" : "Degraded"}
+        {condition}
       </span>
       <span className="muted">{describeTolerance(health.may_fail)}</span>
       {[...new Set(problems.map(({ code }) => code))].map((code) => (
@@ -110,7 +111,8 @@ function Flow({ copies }: { copies: Copy[] }): ReactNode {
 export function Clusters({ pair }: { pair: Pair }): ReactNode {
   const { status, peer, remote, copies } = pair;
   const state = remote.isSuccess ? remote.data : undefined;
-  const report = useHealth().data;
+  const health = useHealth();
+  const report = health.isSuccess ? health.data : undefined;
   const remoteHealth = useApi(
     "/v1/handover/peers/{cluster}/health",
     { path: { cluster: peer.cluster } },

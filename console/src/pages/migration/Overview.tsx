@@ -2,7 +2,7 @@ import { ArrowLeftRight } from "lucide-react";
 import type { ReactNode } from "react";
 import { useSearchParams } from "react-router";
 import type { Schemas } from "../../api/types";
-import { Card, Cli, Empty, Page } from "../../components";
+import { Card, Cli, Empty, Loading, Page } from "../../components";
 import { cli } from "../../format/shell";
 import { Clusters } from "./Clusters";
 import { CopyCard } from "./CopyCard";
@@ -40,13 +40,7 @@ export function PairView({ local, peer, children }: PairViewProps): ReactNode {
   const pair = usePair(local, peer);
   const at = atThisCluster(local.status);
   if (!pair.remote.isFetched) {
-    return (
-      <div className="loading" role="status" aria-label="Loading">
-        <span />
-        <span />
-        <span />
-      </div>
-    );
+    return <Loading />;
   }
   return (
     <>

@@ -4,11 +4,12 @@ import { Pause, Play, RefreshCw } from "lucide-react";
 import { useState, type ReactNode } from "react";
 import { useNavigate } from "react-router";
 import { api } from "../../api/client";
+import { HERE } from "../../api/cluster";
+import { messageOf } from "../../api/error";
 import type { Schemas } from "../../api/types";
 import { Action, Checkbox, Field, Notice } from "../../components";
 import { formatCount } from "../../format";
 import { cli } from "../../format/shell";
-import { HERE } from "./pair";
 
 interface ControlProps {
   details: Schemas["MigrationDetails"];
@@ -158,7 +159,7 @@ export function AbortCopy({ details, at }: ControlProps): ReactNode {
       await withdraw(id);
       return {};
     } catch (error) {
-      return { withdrawalError: error instanceof Error ? error.message : String(error) };
+      return { withdrawalError: messageOf(error) };
     }
   };
   return (

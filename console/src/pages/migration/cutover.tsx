@@ -3,10 +3,11 @@
 import { useState, type ReactNode } from "react";
 import { useNavigate } from "react-router";
 import { api } from "../../api/client";
+import { HERE } from "../../api/cluster";
 import { usePermission } from "../../api/permission";
 import { Action, Button, Checkbox, Notice } from "../../components";
 import { cli } from "../../format/shell";
-import { atThisCluster, HERE, isRunning, phaseOf, type Pair, type Takeover } from "./pair";
+import { atThisCluster, isRunning, phaseOf, type Pair, type Takeover } from "./pair";
 
 interface TakeoverProps {
   pair: Pair;

@@ -8,9 +8,6 @@ import type { Schemas } from "../../api/types";
 const POLL_MS = 2000;
 const SWITCH_POLL_MS = 500;
 
-/** The header that stops a retired cluster from forwarding a request under `/v1/changes` to its successor. */
-export const HERE = { "Seachange-Here": "1" };
-
 export type Takeover = Schemas["TakeoverRecord"];
 
 /** This cluster's own records. None of these routes is forwarded to a successor. */

@@ -3,6 +3,7 @@ import type { Schemas } from "../../api/types";
 import { Stat } from "../../components";
 import { formatCount, plural } from "../../format";
 import { conditionOf } from "../../shell/condition";
+import { describeTolerance } from "../members/Tolerance";
 
 export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
   const { overview, findings } = report;
@@ -22,7 +23,7 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
         tone={mayFail == null ? "danger" : mayFail === 0 ? "warning" : undefined}
         detail={`${reachable} of ${plural(voters.length, "voter")} reachable`}
       >
-        {mayFail == null ? "No quorum" : mayFail === 0 ? "None may fail" : `${mayFail} more may fail`}
+        {describeTolerance(mayFail)}
       </Stat>
       <Stat
         label="Leader"

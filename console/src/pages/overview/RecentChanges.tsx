@@ -1,7 +1,7 @@
 import { GitBranch } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router";
-import { isInProgress, useAllChanges } from "../../api/cluster";
+import { isInProgress, useAllChanges, useIsRetired } from "../../api/cluster";
 import { Card, Empty, Loaded, RelativeTime, StageBadge, Table } from "../../components";
 import { formatCount } from "../../format";
 
@@ -10,7 +10,11 @@ const SHOWN = 5;
 /** Lists the changes in progress, followed by the most recent others. */
 export function RecentChanges(): ReactNode {
   return (
-    <Card title="Recent changes" actions={<Link to="/changes">All changes</Link>} flush>
+    <Card
+      title={useIsRetired() ? "Recent changes in the successor cluster" : "Recent changes"}
+      actions={<Link to="/changes">All changes</Link>}
+      flush
+    >
       <Loaded query={useAllChanges()}>
         {({ changes }) => (
           <Table

@@ -2,7 +2,7 @@ import { useQuery } from "@tanstack/react-query";
 import { ScrollText, Search } from "lucide-react";
 import type { FormEvent, ReactNode } from "react";
 import { useSearchParams } from "react-router";
-import { useHealth } from "../../api/cluster";
+import { useConsistency } from "../../api/cluster";
 import { Badge, Button, Card, Empty, Field, Loaded, Notice, Table } from "../../components";
 import { formatCount, formatTime, plural } from "../../format";
 import { isFiltered, readAuditPage, type AuditFilter, type AuditPosition, type AuditRecord } from "./auditRecords";
@@ -107,8 +107,7 @@ export function AuditLog(): ReactNode {
     setSearch(new URLSearchParams(entries.filter(([, value]) => value !== "")));
   };
 
-  const overview = useHealth().data?.overview;
-  const consistency = overview && overview.leader == null ? "stale" : "linearizable";
+  const consistency = useConsistency();
   const isNewest = (position.before ?? position.from) === undefined;
   const query = useQuery({
     queryKey: ["security", "audit", position, filter, consistency],

@@ -2,7 +2,7 @@ import { keepPreviousData, useQuery, type UseQueryResult } from "@tanstack/react
 import { useState } from "react";
 
 import { api } from "../../api/client";
-import { useHealth } from "../../api/cluster";
+import { useConsistency } from "../../api/cluster";
 import { hasCode } from "../../api/error";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
@@ -12,12 +12,6 @@ export const PAGE_RECORDS = 50;
 const LIST_POLL_MS = 2000;
 const TAIL_POLL_MS = 1000;
 const RATE_WINDOW_MS = 10_000;
-
-/** Reads the node's local state while the cluster has no leader, because a linearizable read would fail. */
-function useConsistency(): Schemas["Consistency"] {
-  const overview = useHealth().data?.overview;
-  return overview && overview.leader == null ? "stale" : "linearizable";
-}
 
 export function useSources(): UseQueryResult<Source[]> {
   const consistency = useConsistency();

@@ -26,6 +26,8 @@ function CommandButton({ submission, error, onSubmit }: SubmitButtonProps): Reac
       label="Send command"
       submitLabel="Send"
       title={`Send ${name} to ${app}`}
+      // An upgrade can replace the payload version or the schema, which resets the form.
+      subject={commandLine(submission)}
       permission={`send ${app} ${name}`}
       undo={{ possible: false, detail: "The command changes the application’s live data." }}
       command={commandLine(submission)}

@@ -64,6 +64,8 @@ async function sendCommand(submission: Submission): Promise<Outcome> {
         ? error instanceof ApiError && !error.isOutcomeUnknown
         : failed.index !== undefined && !hasCode(error, "unauthenticated", "permission_denied", "served_elsewhere");
     if (!isSettled) {
+      // A concurrent attempt may have removed the session, which a retry of this one still needs.
+      unresolved.set(identity, session);
       return { kind: "unknown", error };
     }
     unresolved.delete(identity);

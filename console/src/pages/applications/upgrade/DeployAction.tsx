@@ -39,7 +39,7 @@ function disabledReason({ options, dryRun: { query, checks } }: DeployActionProp
   if (Object.keys(options.errors).length > 0) {
     return "Correct the options first.";
   }
-  if (!query.data) {
+  if (!query.data || query.isPlaceholderData) {
     return query.error ? "The dry run failed." : "The dry run is in progress.";
   }
   return checks.some(({ verdict }) => verdict === "refused") ? "A check of the dry run failed." : undefined;

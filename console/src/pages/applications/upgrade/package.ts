@@ -2,6 +2,7 @@
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
+import { messageOf } from "../../../api/error";
 import { isJsonObject, parseExact } from "../../../api/json";
 import { formatBytes } from "../../../format";
 import type { Manifest } from "../manifest";
@@ -21,10 +22,6 @@ export interface Package {
   manifest: Manifest;
   /** The module, unless the code is linked into the server binary. */
   module?: { bytes: Bytes; digest: string };
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 class PackageReader {
