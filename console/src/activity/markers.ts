@@ -1,6 +1,6 @@
 import { useMemo } from "react";
 import { endingEvent, switchEvent } from "../api/changeEvents";
-import { useAllChanges } from "../api/cluster";
+import { useOwnChanges } from "../api/cluster";
 import type { Schemas } from "../api/types";
 import { formatCount } from "../format";
 import { useHistory, type Marker } from "./history";
@@ -23,7 +23,7 @@ function markersOf(change: Schemas["AnyChange"]): Marker[] {
 
 /** Returns the switches and reverts of all changes, and the observed elections, ordered by time. */
 export function useMarkers(): Marker[] {
-  const changes = useAllChanges().data?.changes;
+  const changes = useOwnChanges().data?.changes;
   const { elections } = useHistory();
   return useMemo(
     () => [...(changes ?? []).flatMap(markersOf), ...elections].sort((a, b) => a.timeMs - b.timeMs),
