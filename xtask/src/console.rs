@@ -26,7 +26,7 @@ pub fn run(root: &Path, scripts: &[String]) -> anyhow::Result<()> {
     if !has_chromium() {
         return skip(
             "console in a browser",
-            "Chromium was not found. Install Debian's package chromium.",
+            "Chromium was not found. Install Debian's package chromium-headless-shell.",
         );
     }
     script("test")
@@ -34,5 +34,6 @@ pub fn run(root: &Path, scripts: &[String]) -> anyhow::Result<()> {
 
 fn has_chromium() -> bool {
     let runs = |program: &str| Command::new(program).arg("--version").output().is_ok();
-    std::env::var_os("CHROMIUM").is_some() || runs("chromium") || runs("chromium-browser")
+    let names = ["chromium-headless-shell", "chromium", "chromium-browser"];
+    std::env::var_os("CHROMIUM").is_some() || names.into_iter().any(runs)
 }

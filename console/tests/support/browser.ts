@@ -5,7 +5,9 @@ import type { LaunchOptions } from "@playwright/test";
 /** Returns the options for the system's Chromium: the one in `CHROMIUM`, or else the one on the `PATH`. */
 export function launchOptions(): LaunchOptions {
   const directories = (process.env.PATH ?? "").split(delimiter);
-  const candidates = ["chromium", "chromium-browser"].flatMap((name) => directories.map((path) => join(path, name)));
+  // The headless shell has no browser interface to start for each test, so it is faster.
+  const names = ["chromium-headless-shell", "chromium", "chromium-browser"];
+  const candidates = names.flatMap((name) => directories.map((path) => join(path, name)));
   const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
   if (executablePath === undefined) {
     throw new Error("Chromium was not found. Install it, or set CHROMIUM to its path.");
