@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{Code, HandoverRequest, HandoverStepName, MigrationWithdrawn};
-use machine::{ChangeId, Stage, Subject};
+use machine::{ChangeId, Consistency, Stage, Subject};
 
 use super::remote::{identified, remote_error};
 use crate::codes::ApiError;
@@ -11,13 +11,13 @@ use crate::http::error_sets::{WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::service::Api;
 
-problems!(Problems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
+problems!(Problems: WRITE, &[Code::UnknownChange, Code::ChangeRefused, Code::ReadUnconfirmed, Code::Timeout]);
 
 /// Notify the source of a stopped migration
 ///
 /// Send this request after `POST /v1/changes/{change}/abort`. The source cluster then stops recording changes for this
 /// cluster, and stops expecting a takeover by it, unless other migrations still need that. The node contacts the source
-/// with its own credentials. The request is idempotent.
+/// with its own credentials. The request is idempotent, and requires a quorum.
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}/withdraw", tag = "migrations", operation_id = "withdraw_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
@@ -29,7 +29,9 @@ pub(crate) async fn withdraw(
     request: Request,
 ) -> Result<Json<MigrationWithdrawn>, ApiError> {
     api.buffer(request, "this body").await?;
-    let catalog = api.fresh_catalog().await?.1;
+    // A partitioned or parked node may not know of a later migration, which the withdrawal would disrupt.
+    api.read_barrier(Consistency::Linearizable).await?;
+    let catalog = api.cluster.catalog();
     let change = catalog.changes.get(&ChangeId(id));
     let Some((stage, Subject::Migration(migration))) = change.map(|change| (change.stage, &change.subject)) else {
         return Err(ApiError::new(

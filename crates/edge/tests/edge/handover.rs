@@ -269,3 +269,14 @@ async fn commit_is_matched_by_its_fence() {
         assert_eq!(request(&blue, &green, step, 12, Some(8)).await, Ok(12));
     }
 }
+
+#[tokio::test]
+async fn withdrawal_requires_current_state() {
+    let served = serve(Fake::leading()).await;
+    let stopping = Err(machine::ReadError::Unavailable("the node is stopping".into()));
+    served.fake.change_with(|state| state.confirmations = [stopping].into());
+    for code in ["unavailable", "unknown_change"] {
+        let response = served.http.post("/v1/migrations/9/withdraw", "").await;
+        assert_eq!(response.problem().1, code);
+    }
+}
