@@ -22,7 +22,7 @@ pub(crate) async fn metrics(api: Api) -> Response {
     let is_leader_confirmed = confirmed.is_ok();
     let ready = status::not_ready(&api, confirmed).await.is_none();
     let mut page = api.router.observer.page(is_leader_confirmed, ready);
-    page.push_str(&state_metrics::page(&*api.cluster).text());
+    page.push_str(&state_metrics::text(&api).await);
     ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
 }
 

@@ -1,15 +1,18 @@
 //! Metrics that are computed from the replicated state during a scrape: changes and consumer lag.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use environment::metrics::Page;
 use machine::{Catalog, Cluster, Consumers, Stage, StreamStatus};
 
-use crate::streams::consumers::lag;
+use crate::service::Api;
+use crate::streams::consumers::{lag, topic_partitions};
 
 /// The maximum number of series of `seachange_consumer_lag_events`.
 const LAG_SERIES_MAX: usize = 500;
+/// The approximate number of bytes that a scrape processes for each committed offset and each partition.
+const ITEM_BYTES: usize = 64;
 /// The kinds of change. Each is reported even if it has no changes, so that its series do not appear and disappear.
 const KINDS: [&str; 6] = ["application", "level", "members", "migration", "security", "takeover"];
 const STAGES: [Stage; 6] = [
@@ -21,8 +24,16 @@ const STAGES: [Stage; 6] = [
     Stage::Reverted,
 ];
 
+/// Returns the metrics in the Prometheus text format. A small cluster's scrape does not wait for a worker thread.
+pub(super) async fn text(api: &Api) -> String {
+    let (cluster, catalog) = (api.cluster.clone(), api.cluster.catalog());
+    let partitions: usize = catalog.topics.values().map(|topic| topic.partitions as usize).sum();
+    let bytes = (partitions + cluster.consumers().iter().count()) * ITEM_BYTES;
+    api.workers.run_if_large(bytes, move || page(&*cluster).text()).await
+}
+
 /// Computes the metrics from this node's memory, without reading the disk or taking the state lock.
-pub(super) fn page(cluster: &dyn Cluster) -> Page {
+fn page(cluster: &dyn Cluster) -> Page {
     // Read the consumers before the streams, so that no offset is beyond the end of its stream.
     let (consumers, streams, catalog) = (cluster.consumers(), cluster.streams(), cluster.catalog());
     let mut page = Page::default();
@@ -52,16 +63,12 @@ fn add_consumer_lag(
     consumers: &Consumers,
     streams: &BTreeMap<String, StreamStatus>,
 ) {
-    // `Catalog::partition_of` searches all topics, which is too slow to repeat for every committed offset.
-    let topics = catalog.topics.values();
-    let topic_of: HashMap<String, &str> = topics
-        .flat_map(|topic| topic.streams().map(|stream| (stream, topic.name.as_str())))
-        .collect();
+    let partitions = topic_partitions(catalog);
     let mut sums: BTreeMap<(&str, &str, &str), u64> = BTreeMap::new();
     for (stream, name, consumer) in consumers.iter() {
-        let labels = topic_of
+        let labels = partitions
             .get(stream)
-            .map_or(("stream", stream, name), |topic| ("topic", topic, name));
+            .map_or(("stream", stream, name), |(topic, _)| ("topic", *topic, name));
         let sum = sums.entry(labels).or_default();
         *sum = sum.saturating_add(lag(consumer, streams.get(stream).copied().unwrap_or_default()));
     }

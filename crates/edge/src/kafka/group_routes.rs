@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use axum::response::{IntoResponse, Response};
 use client::wire::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
 use kafka::messages::ByTopic;
 use kafka::{Reader, Wire};
@@ -14,7 +15,7 @@ use crate::http::consistency;
 use crate::http::error_sets::BarrierProblems;
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::service::Api;
-use crate::streams::consumers;
+use crate::streams::consumers::{self, TopicPartitions};
 
 impl Parameters for GroupsParameters {
     const NAMES: &'static [&'static str] = &["name", "topic", "consistency"];
@@ -29,24 +30,32 @@ impl Parameters for GroupsParameters {
     params(GroupsParameters),
     responses((status = 200, description = "The groups, ordered by name.", body = GroupList), BarrierProblems),
 )]
-pub(crate) async fn list(
-    api: Api,
-    UrlQuery(parameters): UrlQuery<GroupsParameters>,
-) -> Result<Json<GroupList>, ApiError> {
+pub(crate) async fn list(api: Api, UrlQuery(parameters): UrlQuery<GroupsParameters>) -> Result<Response, ApiError> {
     let mut list = GroupList::default();
     list.index = api.read_barrier(consistency(parameters.consistency)).await?.0;
+    // A cluster can have 50,000 offsets, and each group can have a megabyte of assignments to decode.
+    let workers = api.workers.clone();
+    let render = move || {
+        list.groups = records(&api, &parameters);
+        Json(list).into_response()
+    };
+    Ok(workers.run(render).await)
+}
+
+fn records(api: &Api, parameters: &GroupsParameters) -> Vec<GroupRecord> {
     let is_wanted = |name: &str| parameters.name.as_ref().is_none_or(|wanted| wanted == name);
     let groups = api.topics.as_ref().map(|topics| topics.state().1.groups);
     let groups = groups.unwrap_or_default();
     // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
     let (catalog, streams) = (api.cluster.catalog(), api.cluster.streams());
+    let plain = consumers::topic_partitions(&catalog);
 
     // The partitions of each group, by stream.
     let mut positions: BTreeMap<String, BTreeMap<String, GroupPartition>> = BTreeMap::new();
     for (stream, name, consumer) in consumers.iter().filter(|(_, name, _)| is_wanted(name)) {
         let status = streams.get(stream).copied().unwrap_or_default();
-        let mut partition = partition(&catalog, stream, status);
+        let mut partition = partition(&plain, stream, status);
         partition.offset = Some(consumer.offset.0);
         partition.lag = Some(consumers::lag(consumer, status));
         partition.missed = status.start.0.saturating_sub(consumer.offset.0);
@@ -55,7 +64,8 @@ pub(crate) async fn list(
         partitions.insert(stream.to_owned(), partition);
     }
     for (name, group) in groups.iter().filter(|(name, _)| is_wanted(name)) {
-        add_assignments(positions.entry(name.clone()).or_default(), group, &catalog, &streams);
+        let partitions = positions.entry(name.clone()).or_default();
+        add_assignments(partitions, group, &catalog, &plain, &streams);
     }
 
     let records = positions.into_iter().map(|(name, partitions)| {
@@ -63,10 +73,9 @@ pub(crate) async fn list(
         record(name, group, partitions.into_values().collect())
     });
     let reads = |group: &GroupRecord, topic: &str| group.partitions.iter().any(|partition| partition.topic == topic);
-    list.groups = records
+    records
         .filter(|group| parameters.topic.as_deref().is_none_or(|topic| reads(group, topic)))
-        .collect();
-    Ok(Json(list))
+        .collect()
 }
 
 /// Records the member to which each partition is assigned, and adds the partitions that have no committed offset.
@@ -74,6 +83,7 @@ fn add_assignments(
     partitions: &mut BTreeMap<String, GroupPartition>,
     group: &Group,
     catalog: &Catalog,
+    plain: &TopicPartitions<'_>,
     streams: &BTreeMap<String, StreamStatus>,
 ) {
     // Other protocols, such as that of Kafka Connect, do not assign partitions.
@@ -83,7 +93,7 @@ fn add_assignments(
     for (id, member) in &group.members {
         for stream in assigned_streams(member, catalog) {
             let status = streams.get(&stream).copied().unwrap_or_default();
-            let uncommitted = |stream: &String| partition(catalog, stream, status);
+            let uncommitted = |stream: &String| partition(plain, stream, status);
             partitions.entry(stream).or_insert_with_key(uncommitted).member = Some(id.clone());
         }
     }
@@ -100,9 +110,8 @@ fn assigned_streams(member: &Member, catalog: &Catalog) -> Vec<String> {
     streams.collect()
 }
 
-fn partition(catalog: &Catalog, stream: &str, status: StreamStatus) -> GroupPartition {
-    let plain = catalog.partition_of(stream);
-    let (topic, number) = plain.map_or((stream, 0), |(topic, number)| (&topic.name, number));
+fn partition(plain: &TopicPartitions<'_>, stream: &str, status: StreamStatus) -> GroupPartition {
+    let (topic, number) = plain.get(stream).copied().unwrap_or((stream, 0));
     let mut partition = GroupPartition::default();
     (partition.topic, partition.partition) = (topic.to_owned(), number);
     (partition.start, partition.end) = (status.start.0, status.end.0);

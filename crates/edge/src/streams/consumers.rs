@@ -1,12 +1,14 @@
 //! `GET /v1/consumers`, `GET|PUT|DELETE /v1/streams/{stream}/consumers/{name}`
 
+use std::collections::HashMap;
+
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{
     Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
     ConsumerRemoved, PinRequest,
 };
-use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, RemoveConsumer, StreamStatus};
+use machine::{Body, Catalog, CommitConsumer, Consumer, Offset, PinConsumer, RemoveConsumer, StreamStatus};
 
 use super::service;
 use crate::codes::ApiError;
@@ -163,6 +165,17 @@ pub(crate) async fn remove(
         index: index.0,
     })
     .await
+}
+
+/// The topic and number of each partition of a plain topic, by the name of its stream.
+pub(crate) type TopicPartitions<'a> = HashMap<String, (&'a str, u32)>;
+
+/// Indexes the partitions. [`Catalog::partition_of`] searches all topics, which is too slow to repeat for every offset.
+pub(crate) fn topic_partitions(catalog: &Catalog) -> TopicPartitions<'_> {
+    let partitions = catalog.topics.values().flat_map(|topic| {
+        (0..topic.partitions).map(move |number| (topic.stream(number), (topic.name.as_str(), number)))
+    });
+    partitions.collect()
 }
 
 /// Returns the number of retained events after a consumer's committed offset.

@@ -1,4 +1,4 @@
-//! Decompression runs on worker threads, and each request has a time limit for it.
+//! Decompression and large listings run on worker threads. Each request has a time limit for decompression.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::broker::Groups;
 use crate::fake::{Fake, ME};
-use crate::{serve, serve_in};
+use crate::{serve, serve_in, serve_with};
 
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
 
@@ -135,4 +135,36 @@ async fn batches_of_a_produce_share_the_time_limit() {
     let (_, response) = kafka::response::<Produce>(frame.into()).unwrap();
     let codes: Vec<Code> = response.topics[0].1.iter().map(|produced| produced.code).collect();
     assert_eq!(codes, [Code::NONE, Code::REQUEST_TIMED_OUT]);
+}
+
+#[tokio::test]
+async fn groups_are_listed_on_a_worker() {
+    let network_thread = thread::current().id();
+    let groups = move || {
+        assert_ne!(thread::current().id(), network_thread);
+        State::default()
+    };
+    let options = EdgeOptions {
+        topics: Some(Arc::new(Groups(groups))),
+        ..EdgeOptions::default()
+    };
+    let served = serve_with(Fake::leading(), options).await;
+    let topic = Topic {
+        name: "Orders".into(),
+        partitions: 2000,
+        ..Topic::default()
+    };
+    let consumer = machine::Consumer {
+        offset: Offset(0),
+        committed: machine::TimeMs(0),
+    };
+    served.fake.change_with(|state| {
+        Arc::make_mut(&mut state.consumers).insert(&topic.stream(7), "shipping", consumer);
+        state.catalog.topics.insert(topic.name.clone(), topic.clone());
+    });
+    let list = served.http.get("/v1/groups?topic=Orders").await.json();
+    assert_eq!(list["groups"][0]["partitions"][0]["partition"], 7);
+    // With this many partitions, the lag metric is computed on a worker too.
+    let metrics = served.http.get("/metrics").await.text();
+    assert!(metrics.contains(r#"{kind="topic",stream="Orders",consumer="shipping"} 0"#));
 }
