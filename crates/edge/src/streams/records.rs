@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use axum::Json;
+use axum::response::{IntoResponse, Response};
 use client::wire::{Code, RecordPage, RecordsParameters};
 use machine::kafka::{self, Source};
 use machine::{Offset, ReadError, TimeMs};
@@ -50,7 +51,7 @@ pub(crate) async fn of_topic(
     api: Api,
     UrlPath((topic, partition)): UrlPath<(String, u32)>,
     UrlQuery(parameters): UrlQuery<RecordsParameters>,
-) -> Result<Json<RecordPage>, ApiError> {
+) -> Result<Response, ApiError> {
     let limit = validate(&parameters)?;
     api.read_barrier(consistency(parameters.consistency)).await?;
     let catalog = api.cluster.catalog();
@@ -63,7 +64,7 @@ pub(crate) async fn of_topic(
         let detail = format!("topic {topic} has no partition {partition}: specify a partition from 0 to {last}");
         return Err(ApiError::new(Code::UnknownStream, detail));
     };
-    read(&api, &stream, &parameters, limit).await.map(Json)
+    read(&api, &stream, &parameters, limit).await
 }
 
 /// Read a page of a stream's events
@@ -79,12 +80,12 @@ pub(crate) async fn of_stream(
     api: Api,
     UrlPath(stream): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<RecordsParameters>,
-) -> Result<Json<RecordPage>, ApiError> {
+) -> Result<Response, ApiError> {
     let limit = validate(&parameters)?;
     api.read_barrier(consistency(parameters.consistency)).await?;
     // This read fails for an unknown stream, and for a topic's partition, which requires the topic's permission.
     api.cluster.events(stream.clone(), Offset(u64::MAX), 1, None).await?;
-    read(&api, &stream, &parameters, limit).await.map(Json)
+    read(&api, &stream, &parameters, limit).await
 }
 
 /// Checks the parameters, and returns the maximum number of records in the page.
@@ -101,7 +102,7 @@ fn validate(parameters: &RecordsParameters) -> Result<usize, ApiError> {
     }
 }
 
-async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: usize) -> Result<RecordPage, ApiError> {
+async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: usize) -> Result<Response, ApiError> {
     let Some(topics) = api.topics.as_deref() else {
         return Err(ApiError::new(Code::Unavailable, "this server cannot read records"));
     };
@@ -116,7 +117,12 @@ async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: us
         let extent = topics.extent(stream);
         check_from(parameters, &extent)?;
         match page(&reader, parameters, &extent, limit).await {
-            Ok(page) => return Ok(render(page, &extent)),
+            Ok(page) => {
+                // A single record can be as large as a decompressed batch.
+                let bytes = page.bytes();
+                let serialize = move || Json(render(page, &extent)).into_response();
+                return Ok(api.workers.run_if_large(bytes, serialize).await);
+            }
             // The partition was trimmed during the read. Its start only moves forward.
             Err(PartitionError::Read(ReadError::EventsTrimmed { start, .. })) if start > extent.start => {}
             Err(error) => return Err(explain(error)),

@@ -39,6 +39,11 @@ impl Page {
         self.records.into_iter().map(|(record, _)| record).collect()
     }
 
+    /// Returns the size of the keys, values and headers.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn has_space(&self) -> bool {
         self.records.len() < self.limit
     }
