@@ -1,5 +1,7 @@
 //! `GET /v1/migrations/{migration}/progress`: a migration's lag, and how much the source still has to send.
 
+use std::collections::BTreeMap;
+
 use axum::extract::Request;
 use client::wire::{Code, CopyProgress, MigrationProgress};
 use client::{Admin, Error};
@@ -99,9 +101,10 @@ async fn add_totals(
     if plan.is_for_topics() {
         let page = source.topic_page(TopicPageRequest::default().to_bytes().into()).await?;
         let topics = decode::<TopicPage>(&page)?.topics;
-        let local = std::mem::take(&mut progress.topics);
+        let local = std::mem::take(&mut progress.topics).into_iter();
+        let local: BTreeMap<String, u64> = local.map(|copy| (copy.name, copy.copied)).collect();
         for (name, topic) in topics.iter().filter(|(name, _)| is_copied(catalog, name)) {
-            let copied = local.iter().find(|it| it.name == *name).map_or(0, |it| it.copied);
+            let copied = local.get(name).copied().unwrap_or(0);
             let mut copy = CopyProgress::new(name.clone(), copied);
             copy.total = Some(records(topic));
             progress.topics.push(copy);
