@@ -55,7 +55,7 @@ impl Events {
     }
 
     /// Sets the consistency level, which is linearizable by default. A stale read needs no quorum, but can end before
-    /// the latest events. Nodes of release 0.2.0 and earlier reject it.
+    /// the latest events. On nodes of release 0.2.0 and earlier, every read is stale.
     #[must_use]
     pub fn with_consistency(mut self, consistency: Consistency) -> Self {
         self.consistency = consistency;
@@ -117,6 +117,14 @@ impl Events {
 
     async fn open(&self) -> Result<Source, Error> {
         let is_stale = self.consistency == Consistency::Stale;
+        match self.request(is_stale).await {
+            // Release 0.2.0 rejects the parameter, and does not need it.
+            Err(error) if is_stale && error.code() == Code::Malformed => self.request(false).await,
+            opened => opened,
+        }
+    }
+
+    async fn request(&self, is_stale: bool) -> Result<Source, Error> {
         let query = query_string(&[
             ("from", self.next.map(|from| from.to_string())),
             ("follow", self.follow.then(|| "true".to_owned())),

@@ -290,6 +290,26 @@ async fn unfollowed_stream_ends() {
     drive(&environment, callers, node).await;
 }
 
+#[tokio::test]
+async fn stale_stream_read_supports_earlier_releases() {
+    let environment = environment();
+    let server = FakeHttp::start(&environment).await;
+    let admin = admin_of(&environment, &[&server.address()]);
+    let node = async {
+        let (pending, code) = (server.next_request().await, Code::Malformed);
+        assert_eq!(pending.line, "GET /v1/streams/s?from=0&consistency=stale HTTP/1.1");
+        pending.respond(&status(code), &problem(code, None)).await;
+        let pending = server.next_request().await;
+        assert_eq!(pending.line, "GET /v1/streams/s?from=0 HTTP/1.1");
+        pending.respond("200 OK", "").await;
+    };
+    let callers = async {
+        let mut events = admin.events("s", 0, false).with_consistency(Consistency::Stale);
+        assert_eq!(events.next().await.unwrap(), None);
+    };
+    drive(&environment, callers, node).await;
+}
+
 /// A batch of three events that starts at offset 5. An independent program generated it from the Kafka protocol
 /// specification.
 const BATCH: &[u8] = b"\0\0\0\0\0\0\0\x05\0\0\0\x4e\0\0\0\0\x02\x66\x36\xb4\xfe\0\0\0\0\0\x02\0\0\x01\x8b\xcf\xe5\x68\0\
