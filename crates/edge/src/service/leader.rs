@@ -1,5 +1,6 @@
 //! Requests that only the leader can respond to, although they write no entry.
 
+use axum::http::Method;
 use axum::response::Response;
 use machine::{Role, SubmitError};
 
@@ -10,7 +11,11 @@ use crate::routing::router::Routed;
 
 impl Api {
     /// Forwards an idempotent request to the leader, and returns its response. Returns `None` if this node is the leader.
-    pub(crate) async fn forward_to_leader(&self, request: Forward) -> Result<Option<Response>, ApiError> {
+    pub(crate) async fn forward_to_leader(&self, mut request: Forward) -> Result<Option<Response>, ApiError> {
+        // The body determines `Content-Length`, and shows whether an error should be retried. The server then omits it.
+        if request.method == Method::HEAD {
+            request.method = Method::GET;
+        }
         let bytes = request.body.len();
         let work = self.pending_write(request, bytes, true);
         let is_leader = || async {

@@ -342,3 +342,15 @@ async fn leader_failure_retries_or_reports_unknown() {
         }
     }
 }
+
+#[tokio::test]
+async fn leader_lists_members_on_request() {
+    const FROM_LEADER: &str = "/v1/members?from_leader=true";
+    let (follower, leader) = pair().await;
+    leader.fake.change_with(|state| state.applied = Index(1234));
+    assert_ne!(follower.http.get("/v1/members").await.json()["index"], 1234);
+    let response = follower.http.get(FROM_LEADER).await;
+    assert_eq!(response.json()["index"], 1234);
+    let head = follower.http.open("HEAD", FROM_LEADER, &[], b"").await;
+    assert_eq!(head.headers["content-length"], response.body.len().to_string());
+}
