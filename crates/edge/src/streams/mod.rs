@@ -109,7 +109,8 @@ pub(super) async fn read(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     // A follower eventually receives every event, so it must wait only if this node does not know the stream yet.
-    if !parameters.follow || !api.cluster.streams().contains_key(&stream) {
+    let is_known = || api.cluster.catalog().has_stream(&stream) || api.cluster.streams().contains_key(&stream);
+    if !parameters.follow || !is_known() {
         api.read_barrier(crate::http::consistency(wanted.consistency)).await?;
     }
     service::reject_topic(&api, &stream)?;

@@ -170,6 +170,10 @@ async fn reads_are_linearizable_by_default() {
         let response = served.http.get(&format!("{STREAM}?{query}")).await;
         assert_eq!(offsets(&response.text()), [0], "{query}");
     }
+    // A built-in stream, such as the audit stream, is not listed before its first event.
+    served.fake.change_with(|state| state.streams.clear());
+    served.http.get(&format!("{STREAM}?follow=true")).await;
+    assert_eq!(served.fake.state.lock().confirmations.len(), 1);
 }
 
 #[tokio::test]
