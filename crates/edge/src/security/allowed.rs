@@ -67,6 +67,8 @@ fn is_allowed(catalog: &Catalog, caller: Option<&Caller>, action: Action<'_>) ->
         return missing.is_none_or(|permission| allows(permission.action()));
     }
     match (action.right, action.of) {
+        // A plain topic can have a name like that of a table feed.
+        (Right::Follow, Some(name)) if catalog.topics.contains_key(name) && !catalog.has_stream(name) => allows(action),
         // Table feeds and the audit stream are protected by other rights.
         (Right::Follow, Some(stream)) | (Right::Consume, Some(stream @ AUDIT_STREAM)) => {
             allows(Action::to_follow(stream))

@@ -113,6 +113,8 @@ async fn own_permissions_match_enforcement() {
         cluster.access.roles.insert("own".to_owned(), grants.collect());
         let assignments = &mut cluster.access.assignments;
         assignments.insert(Holder::from(ANONYMOUS), ["own".to_owned()].into());
+        let topic = machine::kafka::Topic::default();
+        state.catalog.topics.insert("shop.orders.changes".to_owned(), topic);
     });
     for (right, expected) in [
         ("see", true),
@@ -122,6 +124,7 @@ async fn own_permissions_match_enforcement() {
         ("change", true),
         ("change *", false),
         ("follow orders", true),
+        ("follow shop.orders.changes", true),
         ("follow audit", false),
         ("follow ledger.accounts.changes", false),
         ("consume orders Mail", true),
