@@ -43,8 +43,7 @@ pub(crate) async fn show(
     };
     // The local counts are read first, so that they do not exceed the totals of a source that is growing.
     let mut progress = local_counts(&api, &catalog, change, migration).await?;
-    let lag = api.cluster.migration_lag(change);
-    progress.lag_ms = lag.map(|lag| u64::try_from(lag.as_millis()).unwrap_or(u64::MAX));
+    progress.lag_ms = api.cluster.migration_lag_ms(change);
     if !migration.plan.from.is_empty() {
         let added = add_totals(&api, &catalog, &migration.plan, &mut progress).await;
         progress.source_error = added.err().map(reason);

@@ -225,7 +225,7 @@ pub trait Overview: Send + Sync {
         PeerReport::default()
     }
     /// Returns the replication lag of a migration that follows its source. Only the leader measures it.
-    fn migration_lag(&self, _migration: crate::ChangeId) -> Option<std::time::Duration> {
+    fn migration_lag_ms(&self, _migration: crate::ChangeId) -> Option<u64> {
         None
     }
     /// Returns the catalog as of this node's applied index.

@@ -658,9 +658,10 @@ impl Overview for Handle {
         reports.exchange(sender, report, period, self.metrics.clock.now())
     }
 
-    fn migration_lag(&self, migration: machine::ChangeId) -> Option<std::time::Duration> {
+    fn migration_lag_ms(&self, migration: machine::ChangeId) -> Option<u64> {
         let lags = self.applied_state.cluster_reports.findings().lags;
-        lags.get(&migration).copied().filter(|_| self.group.is_leader())
+        let lag = lags.get(&migration).filter(|_| self.group.is_leader())?;
+        Some(u64::try_from(lag.as_millis()).unwrap_or(u64::MAX))
     }
 
     fn timer_backlog(&self) -> TimerBacklog {
