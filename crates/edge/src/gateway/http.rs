@@ -61,7 +61,7 @@ async fn observe(State(gateway): State<Arc<Gateway>>, request: Request, next: Ne
 
 /// Middleware that rejects cross-site requests, sets the principal header on all other requests, and confines the response.
 async fn admit(State(gateway): State<Arc<Gateway>>, mut request: Request, next: Next) -> Response {
-    let confinement = Confinement::of(request.uri().path(), request.headers());
+    let confinement = Confinement::prepare(&mut request);
     let checked = origin_check::check(&request, origin_check::Recipient::Gateway, &[], |_| false);
     let mut response = match checked.and_then(|()| identify(&gateway, &mut request)) {
         Ok(()) => next.run(request).await,

@@ -3,6 +3,7 @@
 //! Nodes and gateways apply this to the response of every route, including responses that they relay. It therefore does
 //! not depend on the handler, or on the release of the node that produced the response.
 
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 /// The policy that gives a document a unique origin, and forbids its scripts, forms and subresources.
@@ -22,7 +23,17 @@ pub(crate) enum Confinement {
 }
 
 impl Confinement {
-    pub fn of(path: &str, request: &HeaderMap) -> Confinement {
+    /// Determines the restrictions for `request`, and removes the headers that would let a browser evade them.
+    pub fn prepare(request: &mut Request) -> Confinement {
+        let confinement = Confinement::of(request.uri().path(), request.headers());
+        // After a 304, the browser would use its cached copy, with the content type that an earlier release sent.
+        if confinement == Confinement::Subresource && request.method().is_safe() {
+            request.headers_mut().remove(header::IF_NONE_MATCH);
+        }
+        confinement
+    }
+
+    fn of(path: &str, request: &HeaderMap) -> Confinement {
         if path.starts_with("/ui/") || path == "/v1/docs" || path.starts_with("/v1/docs/") {
             return Confinement::BuiltIn;
         }
@@ -114,6 +125,23 @@ mod tests {
                 assert_eq!(response["content-type"], expected, "{request:?}");
                 assert_eq!(response["cache-control"], "no-store");
             }
+        }
+    }
+
+    #[test]
+    fn cached_scripts_are_not_revalidated() {
+        for (method, destination, is_conditional) in [
+            ("GET", "script", false),
+            ("GET", "empty", true),
+            ("PUT", "script", true),
+        ] {
+            let request = Request::builder().method(method).uri(FILE);
+            let request = request
+                .header("sec-fetch-dest", destination)
+                .header("if-none-match", "*");
+            let mut request = request.body(axum::body::Body::empty()).unwrap();
+            Confinement::prepare(&mut request);
+            assert_eq!(request.headers().contains_key("if-none-match"), is_conditional);
         }
     }
 

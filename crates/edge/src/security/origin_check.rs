@@ -31,13 +31,13 @@ pub(crate) enum Recipient {
 }
 
 /// Middleware that rejects browser requests that another site initiated, and confines every response.
-pub(crate) async fn guard(api: Api, request: Request, next: Next) -> Response {
+pub(crate) async fn guard(api: Api, mut request: Request, next: Next) -> Response {
     let is_node = |host: &str| {
         let catalog = api.cluster.catalog();
         let mut nodes = catalog.cluster.nodes.values();
         nodes.any(|node| is_host_of(host, &node.http_address))
     };
-    let confinement = Confinement::of(request.uri().path(), request.headers());
+    let confinement = Confinement::prepare(&mut request);
     let checked = check(&request, Recipient::Node, &api.allowed_hosts, is_node);
     let mut response = match checked {
         Ok(()) => next.run(request).await,
