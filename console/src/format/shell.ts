@@ -1,4 +1,4 @@
-/** Command lines that are safe to paste into a POSIX shell. */
+/** Command lines that are safe to paste into bash or zsh. */
 
 import { currentToken } from "../api/token";
 
@@ -25,6 +25,9 @@ export function shellQuote(word: string): string {
 /** Quotes and joins the words of a command. It skips `false`, `null` and `undefined`, so that flags can be conditional. */
 export function shellCommand(...words: (Word | Word[])[]): string {
   const present = words.flat().filter((word) => word !== false && word != null);
+  if (present.some((word) => String(word).includes("\0"))) {
+    return "# A command line cannot contain the NUL character. Use the HTTP API.";
+  }
   return present.map((word) => shellQuote(String(word))).join(" ");
 }
 

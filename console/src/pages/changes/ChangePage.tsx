@@ -11,7 +11,7 @@ const LIVE_POLL_MS = 1000;
 export function ChangePage({ id, isRemote }: { id: number; isRemote: boolean }): ReactNode {
   const list = useAllChanges();
   const listed = list.data?.changes.find((change) => change.id === id);
-  // Only application changes have a record of their own.
+  // Only application changes have a dedicated record.
   const isUpgrade = listed?.kind === "application";
   const record = useApi(
     "/v1/changes/{change}",

@@ -62,7 +62,7 @@ export function memberChecks(members: Schemas["MemberHealth"][], { module }: Pac
   });
 }
 
-/** Checks that a native version is linked into the binary. The console can see only that of its own node. */
+/** Checks that a native version is linked into the binary. The console can see only the binary of the node that serves it. */
 export function nativeChecks({ manifest, module }: Package, status: Schemas["StatusDetails"]): Check[] {
   if (module) {
     return [];

@@ -14,9 +14,12 @@ function toJson(value: unknown, path: string): unknown {
     return parseExact(String(value));
   }
   if (typeof value === "number") {
-    // A float must keep its decimal point, because the node distinguishes 1.0 from 1. JSON has no infinity or NaN.
+    if (!Number.isFinite(value)) {
+      throw new Error(`\`${path}\` is not a finite number, so JSON cannot represent it.`);
+    }
+    // A float must keep its decimal point, because the node distinguishes 1.0 from 1.
     const text = Object.is(value, -0) ? "-0" : String(value);
-    return Number.isFinite(value) ? parseExact(/[.e]/.test(text) ? text : `${text}.0`) : null;
+    return parseExact(/[.e]/.test(text) ? text : `${text}.0`);
   }
   if (value instanceof Date) {
     throw new Error(`\`${path}\` is a date or time, which JSON cannot represent. Put it in quotes.`);
