@@ -168,6 +168,18 @@ test("documents are saved exactly, and conflicts lose nothing", async ({ page, s
     await button(dialog, "Delete").click();
     await expect(page.getByText("No document has this key")).toBeVisible();
   });
+
+  await test.step("retry after a lost response", async () => {
+    await open(page, cluster, "/data/documents/books");
+    await page.route(/\/bulk$/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
+    await button(page, "New document").click();
+    await editor.fill('{"title": "Once"}');
+    await button(dialog, "Create").click();
+    await expect(dialog.getByRole("alert")).toContainText("The outcome is unknown");
+    await button(dialog, "Create").click();
+    await expect(dialog).toBeHidden();
+    expect((await read(cluster, `${BOOKS}/documents`)).match(/Once/g)).toHaveLength(1);
+  });
 });
 
 test("any key works, and files are only downloaded", async ({ page, startCluster }) => {

@@ -2,7 +2,7 @@ import { Pencil, Plus } from "lucide-react";
 import { useMemo, useState, type ComponentProps, type ReactNode } from "react";
 import { useNavigate } from "react-router";
 import { nodeNow } from "../../activity/clock";
-import { hasCode } from "../../api/error";
+import { ApiError, hasCode } from "../../api/error";
 import { Action, Button, Checkbox, Field, Notice, type Undo } from "../../components";
 import { formatCount, formatDuration, formatTime } from "../../format";
 import { comparable, DocumentDiff } from "./DocumentDiff";
@@ -11,7 +11,7 @@ import { indent, syntaxError } from "./jsonText";
 import { keyLabel, keyOfText, rowPath, type Key } from "./keys";
 import { readKey, type Row } from "./rows";
 import { retainsVersions, type Source } from "./source";
-import { sendWrite, writeCommand, writePermission, type Write } from "./writes";
+import { generateId, sendWrite, writeCommand, writePermission, type Write } from "./writes";
 
 /** Longer documents are not indented, because that could take them over the size limit. */
 const INDENTED_MAX = 200_000;
@@ -122,17 +122,28 @@ export function DocumentEditor({ source, target }: EditorProps): ReactNode {
 
   const save = async (): Promise<string> => {
     setIsSaving(true);
+    const writtenId = write.id ?? generateId();
     try {
-      const written = await sendWrite(source.table, write, text);
+      await sendWrite(source.table, { ...write, id: writtenId }, text);
       setDraft(undefined);
-      return written;
+      return writtenId;
     } catch (failure) {
+      if (failure instanceof ApiError && failure.isOutcomeUnknown) {
+        // With the same id, a retry cannot create a second document.
+        edit({ id: writtenId, mayBeSaved: true });
+      }
       if (!hasCode(failure, "precondition_failed")) {
         throw failure;
       }
-      setConflict({ current: (await readKey(source, keyOfText(id))).rows[0], isAccepted: false });
+      const [current] = (await readKey(source, keyOfText(writtenId))).rows;
+      if (draft?.mayBeSaved && current?.json?.trim() === text.trim()) {
+        setDraft(undefined);
+        return writtenId;
+      }
+      setConflict({ current, isAccepted: false });
       const cause = replaced ? "The document changed after you started editing" : "A document with this id exists";
-      throw new Error(`${cause}, so your text was not saved. Resolve the conflict above.`, { cause: failure });
+      const effect = draft?.mayBeSaved ? ", possibly through your earlier attempt" : ", so your text was not saved";
+      throw new Error(`${cause}${effect}. Resolve the conflict above.`, { cause: failure });
     } finally {
       setIsSaving(false);
     }

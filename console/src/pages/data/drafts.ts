@@ -12,6 +12,8 @@ export interface Draft {
   /** The version that the edit started from. Polling never changes it. */
   base?: Row;
   keepsExpiry: boolean;
+  /** Whether an attempt to save the draft had an unknown outcome. */
+  mayBeSaved?: boolean;
 }
 
 const DRAFTS = ["data", "draft"];

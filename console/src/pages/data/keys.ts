@@ -8,7 +8,7 @@ export interface Key {
   hex: string;
 }
 
-const INVISIBLE = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu;
+const INVISIBLE = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}\u00a0\u00ad\u200b\u2060\ufeff]|(?<=^| ) | $/gu;
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export function toHex(bytes: Uint8Array): string {
@@ -41,7 +41,7 @@ export function keyParameter(key: Key): string {
   return key.bytes as unknown as string;
 }
 
-/** Returns a key for display. Control characters are escaped, and a key that is not text is shown in hexadecimal. */
+/** Returns a key for display. Invisible characters are escaped, and a binary key is shown in hexadecimal. */
 export function keyLabel({ text, hex }: Key): string {
   if (text === undefined) {
     return `0x${hex}`;

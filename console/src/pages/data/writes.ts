@@ -4,6 +4,7 @@ import { api } from "../../api/client";
 import type { Schemas } from "../../api/types";
 import { cli, shellCommand } from "../../format/shell";
 import { compact, syntaxError } from "./jsonText";
+import { toHex } from "./keys";
 import { DOCUMENTS } from "./source";
 
 /** The longest document that is shown as part of a command. */
@@ -20,20 +21,24 @@ function envelope(write: object, hasDocument: boolean): [string, string] {
   return [`{"writes":[${JSON.stringify(write).slice(0, -1)}${hasDocument ? ',"document":' : ""}`, "}]}"];
 }
 
-/** Sends a write with `json` exactly as it is, and returns the document's id. */
-export async function sendWrite(collection: string, write: Write, json?: string): Promise<string> {
+/** Returns a random id that sorts by its time of creation. */
+export function generateId(): string {
+  return Date.now().toString(16).padStart(12, "0") + toHex(crypto.getRandomValues(new Uint8Array(8)));
+}
+
+/** Sends a write with `json` exactly as it is. */
+export async function sendWrite(collection: string, write: Write, json?: string): Promise<void> {
   // Text that is not a single value could add members to the request.
   const error = json === undefined ? undefined : syntaxError(json);
   if (error !== undefined) {
     throw new Error(error);
   }
   const [before, after] = envelope(write, json !== undefined);
-  const [written] = await api.post("/v1/collections/{collection}/bulk", {
+  await api.post("/v1/collections/{collection}/bulk", {
     path: { collection },
     headers: { "content-type": "application/json" },
     body: new Blob([before, json ?? "", after]),
   });
-  return written?.id ?? "";
 }
 
 export function writeCommand(collection: string, write: Write, json?: string): string {

@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { useIsRetired, useOwnChanges } from "../../api/cluster";
 import { Card, Empty, Loaded, Message, RelativeTime, StageBadge, Table } from "../../components";
-import { sentence } from "../../format";
+import { titleOf } from "../changes/change";
 
 const SHOWN = 8;
 
@@ -36,8 +36,8 @@ export function MembershipChanges(): ReactNode {
               {
                 header: "Change",
                 kind: "wide",
-                cell: ({ id, subject }) =>
-                  isRetired ? sentence(subject) : <Link to={`/changes/${id}`}>{sentence(subject)}</Link>,
+                cell: (change) =>
+                  isRetired ? titleOf(change) : <Link to={`/changes/${change.id}`}>{titleOf(change)}</Link>,
               },
               { header: "Stage", cell: (change) => <StageBadge stage={change.stage} /> },
               {

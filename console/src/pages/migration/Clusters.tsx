@@ -91,7 +91,7 @@ function ClusterCard({ side }: { side: Side }): ReactNode {
   );
 }
 
-function Flow({ copies }: { copies: Copy[] }): ReactNode {
+function Flow({ copies, isComplete }: { copies: Copy[]; isComplete: boolean }): ReactNode {
   const [hasIncoming, hasOutgoing] = [true, false].map((side) => copies.some(({ isIncoming }) => isIncoming === side));
   const Icon = hasIncoming ? (hasOutgoing ? ArrowLeftRight : ArrowLeft) : hasOutgoing ? ArrowRight : Minus;
   const lags = copies.flatMap(({ progress }) => progress?.lag_ms ?? []);
@@ -99,7 +99,9 @@ function Flow({ copies }: { copies: Copy[] }): ReactNode {
   return (
     <div className={copies.length > 0 ? "cluster-flow text-info" : "cluster-flow muted"}>
       <Icon size={26} aria-hidden />
-      <strong>{copies.length === 0 ? "No copy" : isReverse ? "Reverse copy" : "Copy"}</strong>
+      <strong>
+        {copies.length === 0 ? (isComplete ? "No copy" : "Unknown") : isReverse ? "Reverse copy" : "Copy"}
+      </strong>
       {hasIncoming && <span className="visually-hidden">into this cluster</span>}
       {hasOutgoing && <span className="visually-hidden">into the other cluster</span>}
       {lags.length > 0 && <span className="muted">Lag {formatDuration(Math.max(...lags))}</span>}
@@ -136,7 +138,7 @@ export function Clusters({ pair }: { pair: Pair }): ReactNode {
           },
         }}
       />
-      <Flow copies={copies} />
+      <Flow isComplete={Boolean(state?.members.length) && !state?.error} copies={copies} />
       <ClusterCard
         side={{
           title: "Other cluster",

@@ -37,7 +37,11 @@ function describe(pair: Pair, phase: Phase): [title: string, detail: string] {
       return [`The copy in ${target} follows the source`, "A dry run lists what a switch would leave behind."];
     case "switching": {
       const running = [...pair.takeovers, ...pair.remoteTakeovers].find(isRunning);
-      return ["A switch is in progress", running?.last ?? "It is not yet decided which cluster serves."];
+      const isRevert = [...pair.takeovers, ...pair.remoteTakeovers].some(({ stage }) => stage === "switched");
+      return [
+        isRevert ? "The clusters are switching back" : "A switch is in progress",
+        running?.last ?? "It is not yet decided which cluster serves.",
+      ];
     }
     case "switched": {
       const index = pair.takeovers.findLast(({ stage }) => stage === "switched")?.switch_index;

@@ -4,6 +4,7 @@ import { Link } from "react-router";
 import { isInProgress, useAllChanges, useIsRetired } from "../../api/cluster";
 import { Card, Empty, Loaded, RelativeTime, StageBadge, Table } from "../../components";
 import { formatCount } from "../../format";
+import { titleOf } from "../changes/change";
 
 const SHOWN = 5;
 
@@ -29,7 +30,7 @@ export function RecentChanges(): ReactNode {
               </Empty>
             }
             columns={[
-              { header: "Change", cell: (change) => <Link to={`/changes/${change.id}`}>{change.subject}</Link> },
+              { header: "Change", cell: (change) => <Link to={`/changes/${change.id}`}>{titleOf(change)}</Link> },
               { header: "Stage", cell: (change) => <StageBadge stage={change.stage} /> },
               { header: "Switch index", kind: "number", cell: (change) => formatCount(change.switch_index) },
               {

@@ -47,7 +47,11 @@ function disabledReason({ options, dryRun: { query, checks } }: DeployActionProp
 
 /** Plans the change, and then opens its page. */
 export function DeployAction(props: DeployActionProps): ReactNode {
-  const { contents, from, options, isOnlyRehearsal, dryRun, command } = props;
+  // An open dialog describes the versions that it opened with, even if its own request has since taken effect.
+  const [opened, setOpened] = useState<{ from?: number }>();
+  const { contents, options, isOnlyRehearsal, dryRun, command } = props;
+  const { from } = opened ?? props;
+  const changed = from === props.from ? undefined : "The active version has changed. See the Changes page.";
   const { application, version } = contents.manifest;
   const navigate = useNavigate();
   const [step, setStep] = useState<string>();
@@ -61,14 +65,17 @@ export function DeployAction(props: DeployActionProps): ReactNode {
       submitLabel={verb}
       title={`${verb} ${application} ${target}`}
       permission={[application, ...(installsTransform ? [TRANSFORM] : [])].map((name) => `change ${name}`)}
-      undo={undoOf(props)}
+      undo={undoOf({ ...props, from })}
+      onOpenChange={(isOpen) => setOpened(isOpen ? { from } : undefined)}
       command={command}
-      disabledReason={disabledReason(props)}
+      disabledReason={changed ?? disabledReason(props)}
       run={() => deploy(contents, options.fields, setStep).finally(() => setStep(undefined))}
       onDone={(change) => void navigate(`/changes/${change}`)}
     >
       <CheckList checks={dryRun.checks.filter(({ verdict }) => verdict === "warning")} />
-      <p role="status">{step ?? "The console uploads the package, and then shows the change as it happens."}</p>
+      <p role="status">
+        {step ?? changed ?? "The console uploads the package, and then shows the change as it happens."}
+      </p>
     </Action>
   );
 }
