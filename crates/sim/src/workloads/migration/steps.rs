@@ -391,9 +391,14 @@ impl<'c> Operator<'c> {
         self.clusters.context.pick(&[None, Some(1000)])
     }
 
-    /// Returns the request for a switch that accepts no loss except the filtered rows.
+    /// Returns the request for a switch that accepts no loss except filtered rows and expired orders.
     fn switch_request(&self) -> TakeoverRequest {
-        let loss = self.mapping().and_then(Mapping::loss).filter(|_| self.serving == 0);
+        // After a revert, a lookup requires a new migration. An order that expires before that migration's scan remains
+        // in the second cluster. The comparison with the model fails if clients can see such a row.
+        let may_have_expired = self.mapping() == Some(Mapping::Lookup) && self.has_switched();
+        let expired = may_have_expired.then_some("shop.orders:stale");
+        let loss = self.mapping().and_then(Mapping::loss).or(expired);
+        let loss = loss.filter(|_| self.serving == 0);
         TakeoverRequest {
             from: self.clusters.addresses(self.serving),
             hold_ms: self.draw_hold_ms(),
