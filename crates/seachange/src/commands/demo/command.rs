@@ -59,7 +59,7 @@ pub struct Arguments {
     /// Keep the cluster running until Ctrl-C, and print its addresses
     #[arg(long)]
     pub keep: bool,
-    /// Show the scene versions in the web console, and keep the cluster and its load running until Ctrl-C
+    /// Show live upgrades in the web console, and keep the cluster and its load running until Ctrl-C
     #[arg(long, conflicts_with_all = ["seconds", "resources", "clients", "rows_per_second", "json", "keep"])]
     pub console: bool,
     /// Seconds between the steps of the scenes, with --console
