@@ -97,6 +97,7 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
   await test.step("failed verification and automatic revert", async () => {
     await open(page, node, `/changes/${await plan(cluster, "ledger-3", 2, { verify_data: true })}`, admin);
     await expect(card("Blocked")).toContainText("Stored rows failed verification");
+    await expect(page.locator("header .badge")).toContainText(["Blocked"]);
     await expect(card("Data verification")).toContainText(`${HTML}13`);
     await take(page, "Approve", true);
     await expect(page.getByRole("group", { name: "Version 2" })).toContainText("Active");
@@ -168,6 +169,7 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
 
   await test.step("finalize", async () => {
     await open(page, node, `/changes/${await plan(cluster, "ledger-2", 5, {})}`);
+    await expect(button(page, "Finalize")).toHaveClass(/button-default/);
     await take(page, "Finalize", false);
     await expect(page.getByRole("group", { name: "Convert table accounts to shape 2" })).toContainText("Done");
   });

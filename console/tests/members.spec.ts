@@ -45,17 +45,21 @@ test("members are added, drained, replaced and removed", async ({ page, startClu
     await submit(await begin(page, "zone-b", "Make leader"));
     const drain = await begin(page, "zone-b", "Drain");
     await expect(drain).toContainText("This member serves the console");
-    await expect(drain).toContainText("While it is stoppedNone may fail");
+    await expect(drain).toContainText("While it is stoppedTolerates no failure");
     await submit(drain);
     await expect(page.getByText("Drained", { exact: true })).toBeVisible();
     await checkPage(page, "member");
-    await submit(await begin(page, "zone-b", "Cancel drain"));
+    await submit(await begin(page, "zone-b", "End drain"));
   });
 
   await test.step("replace", async () => {
     const dialog = await begin(page, "zone-c", "Replace");
     await expect(dialog).toContainText("This cannot be undone");
-    await expect(dialog.getByRole("listitem")).toContainText([/Before1 more/, /During1 more/, /After1 more/]);
+    await expect(dialog.getByRole("listitem")).toContainText([
+      /BeforeTolerates 1 failure/,
+      /DuringTolerates 1 failure/,
+      /AfterTolerates 1 failure/,
+    ]);
     await dialog.getByLabel("Reason").fill(HTML);
     await checkPage(page, "members-replace");
     await submit(dialog);

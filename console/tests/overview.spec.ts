@@ -7,7 +7,7 @@ test("overview survives failures of nodes and of the quorum", async ({ page, sta
   await open(page, c);
   const tolerance = page.getByRole("group", { name: "Fault tolerance" });
   const rowOf = (zone: string) => page.getByRole("table", { name: "Members" }).getByRole("row", { name: zone });
-  await expect(tolerance).toContainText("1 more may fail");
+  await expect(tolerance).toContainText("Tolerates 1 failure");
   await expect(rowOf("zone-a")).toContainText("Leader");
   await expect(page.getByText("Collecting data")).toHaveCount(0);
   await checkPage(page, "overview");
@@ -16,7 +16,8 @@ test("overview survives failures of nodes and of the quorum", async ({ page, sta
     await a.kill();
     await expect(rowOf("zone-a")).toContainText("Unreachable");
     await expect(page.getByRole("group", { name: "Leader" })).toContainText(/Leader[bc]Term/);
-    await expect(tolerance).toContainText("None may fail");
+    await expect(tolerance).toContainText("Tolerates no failure");
+    await expect(tolerance).toContainText("2 of 3 voters ready");
     await expect(page.getByRole("region", { name: "Health findings" })).toContainText("member_unreachable");
     await expect(page.getByRole("img", { name: /Throughput.*Election/ })).toBeVisible();
   });
@@ -33,7 +34,7 @@ test("overview survives failures of nodes and of the quorum", async ({ page, sta
     await c.kill();
     await expect(page.getByRole("alert").filter({ hasText: "Reconnecting" })).toBeVisible();
     await Promise.all([a.start(), b.start(), c.start()]);
-    await expect(tolerance).toContainText("1 more may fail");
+    await expect(tolerance).toContainText("Tolerates 1 failure");
     await expect(page.getByRole("alert")).toHaveCount(0);
   });
 });

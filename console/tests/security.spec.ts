@@ -23,6 +23,12 @@ test("sign-in keeps the view and stores no token", async ({ page, startCluster }
     await expect(page.getByText("Credentials optional")).toBeVisible();
     await expect(page.getByText("seachange access bootstrap")).toBeVisible();
     await checkPage(page, "security-open");
+    const dialog = page.getByRole("dialog");
+    await button(page, "Sign in").first().click();
+    await signIn(page, "wrong");
+    await expect(dialog.getByRole("alert")).toContainText("does not recognize this token");
+    await page.keyboard.press("Escape");
+    await expect(dialog).toBeHidden();
     await tab(page, "Tokens").click();
     await expect(button(page, "New token")).toHaveAccessibleDescription(/Only an administrator/);
   });

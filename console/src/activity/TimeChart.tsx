@@ -41,7 +41,9 @@ function drawMarkers(plot: uPlot, markers: Marker[]): void {
   ctx.font = `600 ${10.5 * scale}px ${FONT}`;
   ctx.textAlign = "left";
   ctx.textBaseline = "top";
+  const startMs = plot.data[0][0] ?? Infinity;
   const visible = markers
+    .filter(({ timeMs }) => timeMs >= startMs)
     .map(({ timeMs, label, kind }) => ({ x: Math.round(plot.valToPos(timeMs, "x", true)), label, kind }))
     .filter(({ x }) => x >= bbox.left && x <= bbox.left + bbox.width)
     .map(({ x, label, kind }) => ({ x, label, color: cssColor(MARKER_COLORS[kind]) }));
@@ -117,6 +119,8 @@ export function TimeChart(props: TimeChartProps): ReactNode {
         ...lines.map((stroke, position) => ({
           stroke,
           width: 1.75,
+          // The first line shows through the gaps where the values are equal.
+          dash: position === 0 ? undefined : [5 * devicePixelRatio, 5 * devicePixelRatio],
           fill: position === 0 ? `color-mix(in srgb, ${stroke} 12%, transparent)` : undefined,
           points: { show: false },
         })),

@@ -22,12 +22,6 @@ function startSession(token: string | undefined): void {
   generation.set(generation.get() + 1);
 }
 
-/** Returns whether `headers` authenticate the principal that is signed in. */
-async function isSameUser(headers: Record<string, string>): Promise<boolean> {
-  const user = currentToken() === undefined ? undefined : lastKnownUser();
-  return user !== undefined && (await api.get("/v1/access", { headers }).catch(() => undefined))?.you === user;
-}
-
 /** Checks `token` with the node, and uses it for all later requests. A user who replaces a token keeps unsaved text. */
 export async function signIn(token: string): Promise<void> {
   if (!/^[!-~]+$/.test(token)) {
@@ -35,7 +29,13 @@ export async function signIn(token: string): Promise<void> {
   }
   const headers = { authorization: `Bearer ${token}` };
   await api.get("/v1/status", { headers });
-  if (await isSameUser(headers)) {
+  // A node that is catching up may not report the principal. That must not prevent signing in during an outage.
+  const user = (await api.get("/v1/access", { headers }).catch(() => undefined))?.you;
+  // While credentials are optional, a node ignores a token that it does not recognize instead of rejecting it.
+  if (user === "anonymous") {
+    throw new Error("The node does not recognize this token. Check that it is complete and has not expired.");
+  }
+  if (user !== undefined && currentToken() !== undefined && user === lastKnownUser()) {
     setToken(token);
     refresh();
   } else {

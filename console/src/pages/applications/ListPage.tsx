@@ -2,8 +2,9 @@ import { Package } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { useAllChanges } from "../../api/cluster";
-import { Badge, Card, Empty, Loaded, Page, StageBadge, Table } from "../../components";
+import { Badge, Card, Empty, Loaded, Page, Table } from "../../components";
 import { cli } from "../../format/shell";
+import { ChangeBadges } from "../changes/ChangeBadges";
 import { DeployButton } from "./DeployButton";
 import { currentVersion, describe, pathOf, type Application } from "./manifest";
 import { useApplications, useFailedTimerCount } from "./reads";
@@ -18,12 +19,12 @@ function isBuiltIn({ name }: Application): boolean {
 
 function OpenChange({ application }: { application: Application }): ReactNode {
   const id = application.change ?? application.reversible;
-  const stage = useAllChanges().data?.changes.find((change) => change.id === id)?.stage;
+  const change = useAllChanges().data?.changes.find((candidate) => candidate.id === id);
   return id == null ? (
     "–"
   ) : (
     <>
-      <Link to={`/changes/${id}`}>Change {id}</Link> {stage && <StageBadge stage={stage} />}
+      <Link to={`/changes/${id}`}>Change {id}</Link> {change && <ChangeBadges change={change} />}
     </>
   );
 }

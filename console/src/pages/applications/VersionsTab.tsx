@@ -2,9 +2,10 @@ import { useState, type ReactNode } from "react";
 import { Link, useNavigate } from "react-router";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
-import { Badge, Button, Card, Cli, Empty, Field, Loaded, RelativeTime, StageBadge, Table } from "../../components";
+import { Badge, Button, Card, Cli, Empty, Field, Loaded, RelativeTime, Table } from "../../components";
 import { formatCount } from "../../format";
 import { cli } from "../../format/shell";
+import { ChangeBadges } from "../changes/ChangeBadges";
 import { describe, pathOf, type Application, type Version } from "./manifest";
 
 type Change = Schemas["ChangeRecord"];
@@ -86,7 +87,7 @@ function Versions({ application, changes }: HistoryProps): ReactNode {
               const change = changes.findLast(({ to }) => to === manifest.version);
               return change ? (
                 <>
-                  <ChangeLink change={change} /> <StageBadge stage={change.stage} />
+                  <ChangeLink change={change} /> <ChangeBadges change={change} />
                 </>
               ) : (
                 "–"

@@ -127,7 +127,6 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
         change={change}
         step="finalize"
         icon={Lock}
-        variant={hasDeadline ? undefined : "primary"}
         undo={{ possible: false, detail: "A finalized change is permanent, and can no longer be reverted." }}
       >
         <p>
@@ -142,7 +141,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
           step="confirm"
           icon={Check}
           variant="primary"
-          undo={{ possible: true, detail: "The deadline does not return, but you can still revert the upgrade." }}
+          undo={{ possible: true, detail: "The deadline cannot be restored, but you can still revert the upgrade." }}
         >
           <p>This cancels the automatic revert at the deadline. The other safeguards stay active until you finalize.</p>
         </StepAction>

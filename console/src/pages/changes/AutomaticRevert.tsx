@@ -35,6 +35,12 @@ export function AutomaticRevert({ upgrade }: { upgrade: Schemas["ChangeRecord"] 
             {cause.code === "refusals" ? cause.detail : `${cause.code}: ${cause.detail}`}
           </pre>
         )}
+        {cause && cause.code !== "unconfirmed" && cause.code !== "refusals" && (
+          <p>
+            The failed attempt had no effect. Version {upgrade.from} processed that command instead, and the rest of the
+            entry.
+          </p>
+        )}
       </div>
     </Notice>
   );

@@ -1,9 +1,10 @@
 import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { endingEvent } from "../../api/changeEvents";
-import { RelativeTime, StageBadge, Table } from "../../components";
+import { RelativeTime, Table } from "../../components";
 import { formatCount } from "../../format";
 import { kindLabel, titleOf, type Change } from "./change";
+import { ChangeBadges } from "./ChangeBadges";
 import { milestonesOf } from "./milestones";
 import { needsOperator, remedyFor } from "./remedies";
 import { MiniTimeline } from "./Timeline";
@@ -50,7 +51,7 @@ export function ChangeTable({ changes, empty }: { changes: Change[]; empty: Reac
           ),
         },
         { header: "Kind", kind: "nowrap", cell: (change) => kindLabel(change.kind) },
-        { header: "Stage", kind: "nowrap", cell: (change) => <StageBadge stage={change.stage} /> },
+        { header: "Stage", kind: "nowrap", cell: (change) => <ChangeBadges change={change} /> },
         { header: "Steps", kind: "nowrap", cell: (change) => <MiniTimeline change={change} /> },
         { header: "Switch index", kind: "number", cell: (change) => formatCount(change.switch_index) },
         {

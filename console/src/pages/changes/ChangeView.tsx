@@ -4,7 +4,7 @@ import { ActivityChart } from "../../activity/ActivityChart";
 import { useNow } from "../../activity/clock";
 import { HISTORY_MS } from "../../activity/history";
 import { endingEvent } from "../../api/changeEvents";
-import { Card, Facts, Message, Notice, Page, RelativeTime, StageBadge } from "../../components";
+import { Card, Facts, Message, Notice, Page, RelativeTime } from "../../components";
 import { formatCount, formatDuration, formatTime } from "../../format";
 import { cli } from "../../format/shell";
 import { Actions } from "./Actions";
@@ -12,6 +12,7 @@ import { AutomaticRevert } from "./AutomaticRevert";
 import { Blockers } from "./Blockers";
 import { CatchUp } from "./CatchUp";
 import { homeOf, kindLabel, titleOf, type Change } from "./change";
+import { ChangeBadges } from "./ChangeBadges";
 import { History } from "./History";
 import { MigrationCopy } from "./MigrationCopy";
 import { Nodes } from "./Nodes";
@@ -51,7 +52,15 @@ function Details({ change }: { change: Change }): ReactNode {
           ["Planned", start && formatTime(start.time_ms)],
           ["Switch index", change.switch_index != null && formatCount(change.switch_index)],
           ["Duration", start && end && formatDuration(end.time_ms - start.time_ms)],
-          ["Prepared code", digest && <code title={digest}>{digest.slice(0, 12)}</code>],
+          [
+            "Code digest",
+            digest && (
+              <>
+                <code title={digest}>{digest.slice(0, 12)}</code>
+                <div className="muted">Identifies the instrumented module that the nodes run.</div>
+              </>
+            ),
+          ],
         ]}
       />
     </Card>
@@ -68,7 +77,7 @@ export function ChangeView({ change, staleness }: { change: Change; staleness?: 
     <Page
       title={titleOf(change)}
       parents={PARENTS}
-      badges={<StageBadge stage={change.stage} />}
+      badges={<ChangeBadges change={change} />}
       description={
         <>
           {kindLabel(change.kind)} change {change.id}

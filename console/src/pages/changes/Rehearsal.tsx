@@ -42,6 +42,7 @@ function RehearsalProgress({ rehearsal }: { rehearsal: RehearsalRecord }): React
     >
       {goals.filter(Boolean).join(" and ")}
       {nodes.length > 0 && `, on ${nodes.join(" and ")}`}
+      {commands < targetCommands && ". Only live commands count, so the rehearsal needs traffic."}
     </Task>
   );
 }

@@ -31,6 +31,26 @@ function namesOf({ kind, subject, upgrade }: Change): [before: string | undefine
   return kind === "takeover" ? ["Source cluster", "This cluster"] : undefined;
 }
 
+/** Describes the log entries to which each side applies. */
+function entriesOf(change: Change, switchIndex: number): [before: string, after: string] {
+  const first = `from entry ${formatCount(switchIndex + 1)}`;
+  const revert = change.stage === "reverted" ? endingEvent(change) : undefined;
+  if (!revert) {
+    return [`up to entry ${formatCount(switchIndex)}`, first];
+  }
+  const automatic = change.upgrade?.reverted;
+  if (!automatic) {
+    return [`at entry ${formatCount(revert.index)}`, `was active ${first}`];
+  }
+  // An automatic revert takes effect within its entry, which can be the first one after the switch.
+  const { index, command } = automatic;
+  const restored = `${command > 0 ? "within" : "from"} entry ${formatCount(index)}`;
+  if (index !== switchIndex + 1) {
+    return [restored, `was active ${first}`];
+  }
+  return [restored, command > 0 ? "was active earlier in that entry" : "applied no commands"];
+}
+
 interface SideProps {
   name: string;
   role?: Role;
@@ -63,8 +83,7 @@ export function SwitchDiagram({ change }: { change: Change }): ReactNode {
   }
   const { stage, switch_index: index, upgrade } = change;
   const roles = ROLES[stage];
-  const revert = stage === "reverted" ? endingEvent(change) : undefined;
-  const beforeEntries = revert ? `at entry ${formatCount(revert.index)}` : `up to entry ${formatCount(index)}`;
+  const entries = index == null ? undefined : entriesOf(change, index);
   return (
     <div className="switch">
       {names[0] === undefined ? (
@@ -74,7 +93,7 @@ export function SwitchDiagram({ change }: { change: Change }): ReactNode {
           name={names[0]}
           role={roles.before}
           about={versionOf(change, upgrade?.from)?.manifest.about}
-          entries={index != null && change.kind !== "takeover" && beforeEntries}
+          entries={change.kind !== "takeover" && entries?.[0]}
         />
       )}
       <div className="switch-point" data-reached={index != null} role="group" aria-label="Switch index">
@@ -85,7 +104,7 @@ export function SwitchDiagram({ change }: { change: Change }): ReactNode {
         name={names[1]}
         role={roles.after}
         about={versionOf(change, upgrade?.to)?.manifest.about}
-        entries={index != null && `${revert ? "was active " : ""}from entry ${formatCount(index + 1)}`}
+        entries={entries?.[1]}
       />
     </div>
   );

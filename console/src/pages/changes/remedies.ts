@@ -12,11 +12,7 @@ interface Remedy {
 const REMEDIES = new Map<string, Remedy>(
   Object.entries({
     report: { title: "A voter has not prepared the version yet", tone: "info" },
-    rehearsal: {
-      title: "The rehearsal is running",
-      tone: "info",
-      advice: "It counts only live commands, so it needs traffic to reach a number of commands.",
-    },
+    rehearsal: { title: "The rehearsal is running", tone: "info" },
     rows_to_begin: { title: "Data verification has not started", tone: "info" },
     rows: { title: "Data verification is running", tone: "info" },
     filled_index: { title: "An index is being built", tone: "info" },
@@ -28,11 +24,7 @@ const REMEDIES = new Map<string, Remedy>(
       tone: "info",
       advice: "If this persists, check that the source cluster is reachable and has a leader.",
     },
-    approval_of_differences: {
-      title: "The rehearsal found unexpected differences",
-      tone: "warning",
-      advice: "Review the differences below. Approve them if they are intended, and otherwise abort the change.",
-    },
+    approval_of_differences: { title: "The rehearsal found unexpected differences", tone: "warning" },
     approval_of_rows: {
       title: "Stored rows failed verification",
       tone: "warning",

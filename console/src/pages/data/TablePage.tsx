@@ -1,5 +1,5 @@
 import { Pause, Play, SearchX } from "lucide-react";
-import type { ReactNode } from "react";
+import { useEffect, useState, type ReactNode } from "react";
 import { useLocation, useSearchParams } from "react-router";
 import { useApi } from "../../api/query";
 import { Button, Card, Empty, Json, Loaded, Page } from "../../components";
@@ -7,6 +7,7 @@ import { Permitted } from "../../components/Permitted";
 import { formatCount, formatDuration, plural } from "../../format";
 import { DocumentEditor } from "./DocumentEditor";
 import { Filters } from "./Filters";
+import type { Key } from "./keys";
 import { useLivePage } from "./livePage";
 import { Pager } from "./Pager";
 import { RowCount } from "./RowCount";
@@ -29,12 +30,21 @@ function NoRows({ source, scan }: { source: Source; scan: Scan }): ReactNode {
   );
 }
 
-function Browser({ source, scan }: { source: Source; scan: Scan }): ReactNode {
+interface BrowserProps {
+  source: Source;
+  scan: Scan;
+  /** Receives the first key of the visible page. */
+  onFirstKey: (key: Key | undefined) => void;
+}
+
+function Browser({ source, scan, onFirstKey }: BrowserProps): ReactNode {
   const [search, setSearch] = useSearchParams();
   const state: unknown = useLocation().state;
   const isPaused = search.has("paused");
   const query = useLivePage(source, scan, isPaused);
   const page = query.data;
+  const firstKey = page?.rows[0]?.key;
+  useEffect(() => onFirstKey(firstKey), [firstKey, onFirstKey]);
   const togglePause = (): void => setSearch(withParameters(search, { paused: !isPaused }), { replace: true, state });
   return (
     <Card flush>
@@ -76,6 +86,7 @@ function Schema({ collection }: { collection: string }): ReactNode {
 
 export function TablePage({ source }: { source: Source }): ReactNode {
   const scan = scanOfSearch(useSearchParams()[0]);
+  const [firstKey, setFirstKey] = useState<Key>();
   const { app, table, rules } = source;
   const summary: [string, ReactNode][] = [
     [rules ? "Documents" : "Rows", <RowCount source={source} pollMs={COUNT_POLL_MS} />],
@@ -90,7 +101,7 @@ export function TablePage({ source }: { source: Source }): ReactNode {
       badges={<KindBadge source={source} />}
       parents={[["Data", "/data"]]}
       actions={rules && <DocumentEditor source={source} />}
-      command={scanCommand(source, scan)}
+      command={scanCommand(source, scan, firstKey)}
     >
       <dl className="data-summary">
         {summary.map(([label, value]) => (
@@ -102,7 +113,7 @@ export function TablePage({ source }: { source: Source }): ReactNode {
       </dl>
       <ReadOnlyNotice source={source} />
       <Permitted permission={`read ${app} ${table}`} purpose={`read this ${rules ? "collection" : "table"}`}>
-        <Browser source={source} scan={scan} />
+        <Browser source={source} scan={scan} onFirstKey={setFirstKey} />
       </Permitted>
       {rules?.schema != null && <Schema collection={table} />}
     </Page>

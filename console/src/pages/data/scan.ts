@@ -1,7 +1,7 @@
 /** The part of a table that the URL selects. */
 
 import { cli } from "../../format/shell";
-import { keyParameter, successor, type Key } from "./keys";
+import { keyLabel, keyParameter, successor, type Key } from "./keys";
 import { readPage, type Scan } from "./rows";
 import type { Source } from "./source";
 
@@ -42,14 +42,23 @@ export function isFiltered({ equals, prefix, start, end }: Scan): boolean {
   return (equals ?? prefix ?? start ?? end) !== undefined;
 }
 
-export function scanCommand({ app, table }: Pick<Source, "app" | "table">, scan: Scan): string {
+/**
+ * Returns the command that prints the page whose first key is `first`. The CLI has no cursors, so if `--start` cannot
+ * select a later page, the command prints all pages.
+ */
+export function scanCommand({ app, table }: Pick<Source, "app" | "table">, scan: Scan, first?: Key): string {
   if (scan.index === undefined && scan.equals !== undefined) {
     return getCommand({ app, table }, scan.equals);
   }
+  const isFirstPage = scan.cursor === undefined;
+  const isInKeyOrder = scan.index === undefined && !scan.reverse;
+  const start = !isFirstPage && isInKeyOrder && first && keyLabel(first) === first.text ? first.text : undefined;
+  const bounds = { ...scan, start: start ?? scan.start };
   const names = ["index", "equals", "prefix", "start", "end"] as const;
   // With `=`, a value can start with a hyphen.
-  const flags = names.map((name) => scan[name] !== undefined && `--${name}=${scan[name]}`);
-  return cli("scan", app, table, flags, scan.reverse && "--reverse", "--limit", scan.limit);
+  const flags = names.map((name) => bounds[name] !== undefined && `--${name}=${bounds[name]}`);
+  const extent = isFirstPage || start !== undefined ? ["--limit", String(scan.limit)] : "--all";
+  return cli("scan", app, table, flags, scan.reverse && "--reverse", extent);
 }
 
 export function getCommand({ app, table }: Pick<Source, "app" | "table">, key: string, ...flags: string[]): string {

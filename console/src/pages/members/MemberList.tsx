@@ -3,26 +3,24 @@ import type { ReactNode } from "react";
 import { Link, useNavigate } from "react-router";
 import type { Schemas } from "../../api/types";
 import { Button, Card, Page, Stat, Table } from "../../components";
-import { plural } from "../../format";
 import { cli } from "../../format/shell";
 import { Condition, describeCatchUp, describeLag, Role } from "./cells";
 import { MembershipChanges } from "./MembershipChanges";
 import { QuorumNotice } from "./QuorumNotice";
 import { useRoster, type Member, type Roster } from "./roster";
-import { describeTolerance, toneOfTolerance } from "./Tolerance";
+import { describeReadyVoters, describeTolerance, toneOfTolerance } from "./Tolerance";
 
 function Headlines({ roster }: { roster: Roster }): ReactNode {
   const { members, voters, report } = roster;
-  const reachable = voters.filter(({ health }) => health?.reachable).length;
   const zones = new Set(voters.flatMap(({ zone }) => zone || []));
   const releases = [...new Set(members.flatMap(({ binary }) => binary || []))].sort();
   const tolerance = report?.overview.may_fail;
   return (
-    <div className="stats">
+    <div className="member-stats">
       <Stat
         label="Fault tolerance"
         tone={report && toneOfTolerance(tolerance)}
-        detail={report && `${reachable} of ${plural(voters.length, "voter")} reachable`}
+        detail={report && describeReadyVoters(voters.map(({ health }) => health))}
       >
         {report ? describeTolerance(tolerance) : "–"}
       </Stat>

@@ -2,8 +2,9 @@ import { GitBranch } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { useIsRetired, useOwnChanges } from "../../api/cluster";
-import { Card, Empty, Loaded, Message, RelativeTime, StageBadge, Table } from "../../components";
+import { Card, Empty, Loaded, Message, RelativeTime, Table } from "../../components";
 import { titleOf } from "../changes/change";
+import { ChangeBadges } from "../changes/ChangeBadges";
 
 const SHOWN = 8;
 
@@ -39,7 +40,7 @@ export function MembershipChanges(): ReactNode {
                 cell: (change) =>
                   isRetired ? titleOf(change) : <Link to={`/changes/${change.id}`}>{titleOf(change)}</Link>,
               },
-              { header: "Stage", cell: (change) => <StageBadge stage={change.stage} /> },
+              { header: "Stage", cell: (change) => <ChangeBadges change={change} /> },
               {
                 header: "Updated",
                 kind: "number",

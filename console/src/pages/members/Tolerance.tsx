@@ -1,12 +1,18 @@
 import type { ReactNode } from "react";
 import type { Schemas } from "../../api/types";
 import type { Tone } from "../../components";
-import { sentence } from "../../format";
+import { plural, sentence } from "../../format";
 
 export type Step = Schemas["MembersStep"];
 
 export function describeTolerance(mayFail: number | null | undefined): string {
-  return mayFail == null ? "No quorum" : mayFail === 0 ? "None may fail" : `${mayFail} more may fail`;
+  return mayFail == null ? "No quorum" : `Tolerates ${mayFail === 0 ? "no failure" : plural(mayFail, "failure")}`;
+}
+
+/** Counts the voters that are ready, because only they add fault tolerance. */
+export function describeReadyVoters(voters: (Schemas["MemberHealth"] | undefined)[]): string {
+  const ready = voters.filter((voter) => voter?.reachable && voter.parked == null && voter.not_ready == null);
+  return `${ready.length} of ${plural(voters.length, "voter")} ready`;
 }
 
 export function toneOfTolerance(mayFail: number | null | undefined): Tone {

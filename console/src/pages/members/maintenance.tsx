@@ -67,12 +67,12 @@ export function TransferLeadership({ member, roster }: MemberProps): ReactNode {
   );
 }
 
-/** Drains a member, or cancels its drain. */
+/** Drains a member, or ends its drain. */
 export function Maintenance(props: MemberProps): ReactNode {
   // The member is reported as drained before its leadership has moved, and the dialog must outlast that.
   const [isDraining, setIsDraining] = useState(false);
   return props.member.drained && !isDraining ? (
-    <CancelDrain {...props} />
+    <EndDrain {...props} />
   ) : (
     <Drain {...props} onOpenChange={setIsDraining} />
   );
@@ -85,7 +85,7 @@ function Drain({ member, roster, onOpenChange }: MemberProps & { onOpenChange: (
     await update(member, { drained: true });
     if (!(await waitForLeader((node) => node !== member.node))) {
       await update(member, { drained: false });
-      throw new Error("No other voter took over as leader, so the drain was cancelled. Check the other voters.");
+      throw new Error("No other voter took over as leader, so the drain was ended. Check the other voters.");
     }
   };
   const leader = roster.voters.find((voter) => voter.leader);
@@ -94,7 +94,7 @@ function Drain({ member, roster, onOpenChange }: MemberProps & { onOpenChange: (
       label="Drain"
       title={`Drain ${member.name}`}
       permission="operate"
-      undo={{ possible: true, detail: "The drain ends when you cancel it, or when the member restarts." }}
+      undo={{ possible: true, detail: "The drain lasts until you end it or the member restarts." }}
       command={cli("members", "drain", argumentOf(member, roster))}
       disabledReason={roster.blockedReason}
       invalidReason={stopped.may_fail === null ? "The quorum needs this member." : undefined}
@@ -127,12 +127,11 @@ function Drain({ member, roster, onOpenChange }: MemberProps & { onOpenChange: (
   );
 }
 
-function CancelDrain({ member, roster }: MemberProps): ReactNode {
+function EndDrain({ member, roster }: MemberProps): ReactNode {
   return (
     <Action
-      label="Cancel drain"
-      title={`Cancel the drain of ${member.name}`}
-      submitLabel="End the drain"
+      label="End drain"
+      title={`End the drain of ${member.name}`}
       permission="operate"
       undo={{ possible: true, detail: "Drain the member again." }}
       command={cli("members", "drain", argumentOf(member, roster), "--cancel")}

@@ -46,12 +46,12 @@ function verificationOf(details: Schemas["MigrationDetails"]): [Tone, string, st
   const asOf = `as of source entry ${formatCount(verdict.index)}`;
   switch (verdict.state) {
     case "equal":
-      return ["good", "Verified", `The digests match ${asOf}.`];
+      return ["good", "Tables verified", `Their digests match ${asOf}.`];
     case "different":
-      return ["danger", "Differs", `The digests differ ${asOf}: ${verdict.tables?.join(", ")}.`];
+      return ["danger", "Tables differ", `Their digests differ ${asOf}: ${verdict.tables?.join(", ")}.`];
     default:
       return isRunning(details)
-        ? ["info", "Pending", "The digests are compared when the scan is complete."]
+        ? ["info", "Pending", "The tables' digests are compared when the scan is complete."]
         : ["warning", "Not verified", "The migration ended before the digests were compared."];
   }
 }

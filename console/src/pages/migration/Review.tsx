@@ -22,8 +22,8 @@ function Verdict({ dryRun, kind }: { dryRun: Schemas["TakeoverDryRun"]; kind: st
     count("blocked") > 0 && `Resolve ${plural(count("blocked"), "blocking finding")}.`,
     count("loss") > 0 && `Migrate the remaining data, or accept ${plural(count("loss"), "loss", "losses")}.`,
     count("waiting") > 0 && "It would first wait for the verification, while the source keeps serving.",
-    !dryRun.can_revert && "It could not be reverted afterwards.",
-    dryRun.can_revert && dryRun.ready && "It could be reverted afterwards.",
+    !dryRun.can_revert && "You cannot switch back afterwards.",
+    dryRun.can_revert && dryRun.ready && "You can switch back afterwards.",
   ];
   return (
     <Notice
@@ -183,7 +183,7 @@ export function Review({ local, peer, kind }: ReviewProps): ReactNode {
     <Page
       title={isRevert ? "Revert to the other cluster" : "Switch to this cluster"}
       parents={[["Migration", overview]]}
-      description={`A dry run of moving the clients from cluster ${source} to cluster ${target}. It changes nothing.`}
+      description={`Review the dry run below, and then start the ${kind}. It moves the clients from cluster ${source} to cluster ${target}.`}
       actions={isPossible && action}
       command={cli(words, "--dry-run")}
     >

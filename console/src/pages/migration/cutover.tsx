@@ -46,7 +46,6 @@ export function Finalize({ pair, takeover }: TakeoverProps): ReactNode {
   return (
     <Action
       label={isFinalized ? "Stop retrying" : "Finalize"}
-      variant={isFinalized ? "default" : "primary"}
       title={`Finalize the takeover from cluster ${takeover.cluster}`}
       permission="operate"
       undo={{ possible: false, detail: "You can no longer revert to the other cluster." }}

@@ -3,14 +3,13 @@ import type { Schemas } from "../../api/types";
 import { Stat } from "../../components";
 import { formatCount, plural } from "../../format";
 import { conditionOf } from "../../shell/condition";
-import { describeTolerance } from "../members/Tolerance";
+import { describeReadyVoters, describeTolerance } from "../members/Tolerance";
 
 export function Headlines({ report }: { report: Schemas["HealthReport"] }): ReactNode {
   const { overview, findings } = report;
   const problems = findings.filter(({ severity }) => severity !== "info");
   const [tone, condition] = conditionOf(report);
   const voters = overview.members.filter((member) => member.voter);
-  const reachable = voters.filter((member) => member.reachable).length;
   const leader = overview.members.find((member) => member.node === overview.leader);
   const mayFail = overview.may_fail;
   return (
@@ -21,7 +20,7 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
       <Stat
         label="Fault tolerance"
         tone={mayFail == null ? "danger" : mayFail === 0 ? "warning" : undefined}
-        detail={`${reachable} of ${plural(voters.length, "voter")} reachable`}
+        detail={describeReadyVoters(voters)}
       >
         {describeTolerance(mayFail)}
       </Stat>

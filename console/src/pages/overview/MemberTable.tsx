@@ -17,9 +17,9 @@ function Condition({ member }: { member: Member }): ReactNode {
   return member.not_ready == null ? <Badge tone="good">Ready</Badge> : <Badge tone="warning">Not ready</Badge>;
 }
 
-function Role({ member }: { member: Member }): ReactNode {
-  const role = sentence(member.role ?? (member.voter ? "voter" : "learner"));
-  return member.role === "leader" ? <Badge tone="info">{role}</Badge> : role;
+function RaftState({ member }: { member: Member }): ReactNode {
+  const state = sentence(member.role ?? "–");
+  return member.role === "leader" ? <Badge tone="info">{state}</Badge> : state;
 }
 
 export function MemberTable({ members }: { members: Member[] }): ReactNode {
@@ -31,9 +31,9 @@ export function MemberTable({ members }: { members: Member[] }): ReactNode {
       rows={members}
       rowKey={(member) => member.node}
       columns={[
-        { header: "Name", cell: (member) => <Link to="/members">{member.name}</Link> },
+        { header: "Name", cell: (member) => <Link to={`/members/${member.node}`}>{member.name}</Link> },
         { header: "Status", cell: (member) => <Condition member={member} /> },
-        { header: "Role", cell: (member) => <Role member={member} /> },
+        { header: "Raft state", cell: (member) => <RaftState member={member} /> },
         { header: "Zone", cell: zoneOf },
         { header: "Address", cell: (member) => <code>{member.http_address}</code> },
         { header: "Release", cell: (member) => member.binary },

@@ -2,9 +2,10 @@ import { GitBranch } from "lucide-react";
 import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { isInProgress, useAllChanges, useIsRetired } from "../../api/cluster";
-import { Card, Empty, Loaded, RelativeTime, StageBadge, Table } from "../../components";
+import { Card, Empty, Loaded, RelativeTime, Table } from "../../components";
 import { formatCount } from "../../format";
 import { titleOf } from "../changes/change";
+import { ChangeBadges } from "../changes/ChangeBadges";
 
 const SHOWN = 5;
 
@@ -31,7 +32,7 @@ export function RecentChanges(): ReactNode {
             }
             columns={[
               { header: "Change", cell: (change) => <Link to={`/changes/${change.id}`}>{titleOf(change)}</Link> },
-              { header: "Stage", cell: (change) => <StageBadge stage={change.stage} /> },
+              { header: "Stage", cell: (change) => <ChangeBadges change={change} /> },
               { header: "Switch index", kind: "number", cell: (change) => formatCount(change.switch_index) },
               {
                 header: "Updated",

@@ -21,6 +21,18 @@ const RENAMED = new Map([
   ["TakeRows", "ImportRows"],
 ]);
 
+/** The descriptions of the entries whose current names do not explain them. */
+const ACTIONS = new Map([
+  ["ChangeStep", "Advance or end a change"],
+  ["ControlJournal", "Track writes for a migration"],
+  ["HandOver", "Hand over to another cluster"],
+  ["PlanMembers", "Plan a membership change"],
+  ["PlanSecurity", "Plan a security change"],
+  ["Replicate", "Plan or advance a migration"],
+  ["StepLineage", "Revert, finalize or update a takeover"],
+  ["StepTakeover", "Advance a takeover"],
+]);
+
 interface StoredRecord {
   index: number;
   by: string;
@@ -85,10 +97,8 @@ function decode({ offset, time_ms: timeMs, value }: Schemas["PartitionRecord"]):
   const bytes = (base64: string): Uint8Array => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
   const text = value && "text" in value ? value.text : new TextDecoder().decode(bytes(value?.base64 ?? ""));
   const stored = parseJson(text) as StoredRecord;
-  const action = (RENAMED.get(stored.entry) ?? stored.entry).replace(
-    /\B[A-Z]/g,
-    (letter) => ` ${letter.toLowerCase()}`,
-  );
+  const name = RENAMED.get(stored.entry) ?? stored.entry;
+  const action = ACTIONS.get(name) ?? name.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
   return { ...stored, offset, timeMs, action, detail: describe(stored) };
 }
 

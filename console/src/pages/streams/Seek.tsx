@@ -10,6 +10,7 @@ export function Seek({ onSeek }: { onSeek: (position: Position) => void }): Reac
   const [text, setText] = useState("");
   const target = byTime ? Math.max(0, new Date(text).getTime()) : parseWhole(text.replace(/[,\s]/g, ""));
   const isValid = target !== undefined && !Number.isNaN(target);
+  const expected = byTime ? "a date and time" : "an offset: a whole number with at most 15 digits";
   return (
     <form
       className="row row-fields"
@@ -39,7 +40,7 @@ export function Seek({ onSeek }: { onSeek: (position: Position) => void }): Reac
           onChange={(event) => setText(event.target.value)}
         />
       </Field>
-      <Button type="submit" disabledReason={isValid ? undefined : `Enter ${byTime ? "a date and time" : "an offset"}.`}>
+      <Button type="submit" disabledReason={isValid ? undefined : `Enter ${expected}.`}>
         Seek
       </Button>
     </form>
