@@ -33,7 +33,7 @@ test("a migration is switched, reverted and finalized", async ({ page, startClus
     await documents.getByRole("button", { name: "Resynchronize" }).click();
     await page.getByLabel("Overwrite local rows").check();
     await page.getByRole("dialog").getByRole("button", { name: "Resynchronize" }).click();
-    await expect(documents).toContainText("The digests match");
+    await expect(documents).toContainText("Their digests match");
   });
 
   await test.step("pause, as both clusters show it", async () => {
