@@ -10,7 +10,9 @@ import { Cluster } from "../tests/support/cluster";
 
 const ROUNDS = 6;
 const LOAD_SECONDS = 4;
-const IDLE_SECONDS = 20;
+const RECORDED_SECONDS = 15;
+const REPLAYS = 50;
+const FEW_ROWS = 1000;
 const ROWS = 1_000_000;
 const RECORDS_PER_SECOND = 10_000;
 
@@ -29,20 +31,32 @@ async function cpuSeconds(cluster: Cluster): Promise<number> {
   return pages.reduce((total, page) => total + Number(/^process_cpu_seconds_total (.+)$/m.exec(page)?.[1]), 0);
 }
 
-/** Compares the nodes' CPU time at rest, and their throughput under load, with and without an open overview page. */
-async function measureCost(cluster: Cluster, page: Page): Promise<void> {
+/** Records the overview page's requests, and replays them many times to measure the CPU time that the nodes spend. */
+async function measureNodeCost(cluster: Cluster, page: Page): Promise<void> {
+  await cluster.cli("app", "install", "apps/ledger-1");
+  await page.goto(`${cluster.url}/ui/`);
+  await page.getByRole("table", { name: "Members" }).waitFor();
+  const urls: string[] = [];
+  page.on("request", (request) => urls.push(request.url()));
+  await setTimeout(RECORDED_SECONDS * 1000);
+  await page.close();
+  const before = await cpuSeconds(cluster);
+  for (let replay = 0; replay < REPLAYS; replay++) {
+    for (const url of urls) {
+      await (await fetch(url)).arrayBuffer();
+    }
+  }
+  const cores = ((await cpuSeconds(cluster)) - before) / (REPLAYS * RECORDED_SECONDS);
+  const rate = (urls.length / RECORDED_SECONDS).toFixed(1);
+  console.log(`An open console sends ${rate} requests per second, which use ${(100 * cores).toFixed(2)}% of one core`);
+}
+
+/** Compares the throughput with and without an open overview page. The browser competes with the nodes for the CPU. */
+async function measureThroughput(cluster: Cluster, page: Page): Promise<void> {
   const show = async (isOpen: boolean): Promise<void> => {
     await page.goto(isOpen ? `${cluster.url}/ui/` : "about:blank");
     await expect(page.getByRole("table", { name: "Members" })).toHaveCount(Number(isOpen));
   };
-  const idleCores = async (isOpen: boolean): Promise<number> => {
-    await show(isOpen);
-    const before = await cpuSeconds(cluster);
-    await setTimeout(IDLE_SECONDS * 1000);
-    return ((await cpuSeconds(cluster)) - before) / IDLE_SECONDS;
-  };
-  const extraCores = (await idleCores(true)) - (await idleCores(false));
-  console.log(`CPU time that an open console adds to three nodes: ${(100 * extraCores).toFixed(2)}% of one core`);
 
   const throughput = async (isOpen: boolean): Promise<number> => {
     await show(isOpen);
@@ -61,12 +75,12 @@ async function measureCost(cluster: Cluster, page: Page): Promise<void> {
   console.log(`Throughput with / without a console on the same machine: median ${median(ratios).toFixed(3)} of ${all}`);
 }
 
-/** Returns the time to open a table, and the median time to show its next page. */
-async function browse(cluster: Cluster, page: Page, table: string, rows: number): Promise<[number, number]> {
-  const file = join(cluster.directory, `${table}.ndjson`);
+/** Grows a table from `first` to `rows` rows. Returns the time to open it, and the median time to show its next page. */
+async function browse(cluster: Cluster, page: Page, first: number, rows: number): Promise<[number, number]> {
+  const file = join(cluster.directory, "accounts.ndjson");
   const line = (row: number): string =>
     JSON.stringify({ id: `row-${String(row).padStart(7, "0")}`, owner: `Owner ${row}`, balance: row });
-  writeFileSync(file, Array.from({ length: rows }, (_, row) => line(row)).join("\n"));
+  writeFileSync(file, Array.from({ length: rows - first }, (_, row) => line(first + row)).join("\n"));
   await cluster.cli("send", "ledger", "open", "--file", file);
   await page.goto("about:blank");
   const firstKey = page.getByRole("table", { name: "Rows" }).getByRole("link").first();
@@ -90,8 +104,11 @@ async function browse(cluster: Cluster, page: Page, table: string, rows: number)
 
 async function measureTable(cluster: Cluster, page: Page): Promise<void> {
   await cluster.cli("app", "install", "apps/ledger-1");
-  for (const rows of [1000, ROWS]) {
-    const [openMs, nextMs] = await browse(cluster, page, "accounts", rows);
+  for (const [first, rows] of [
+    [0, FEW_ROWS],
+    [FEW_ROWS, ROWS],
+  ] as const) {
+    const [openMs, nextMs] = await browse(cluster, page, first, rows);
     console.log(
       `Table of ${rows} rows: ${openMs} ms to load the console and the table, ${nextMs} ms for the next page`,
     );
@@ -122,13 +139,18 @@ async function measureTopic(cluster: Cluster, page: Page): Promise<void> {
   }
 }
 
+/** Each measurement, with its number of nodes. The command's arguments can select some of them. */
+const MEASUREMENTS = [
+  ["cpu", measureNodeCost, 3],
+  ["throughput", measureThroughput, 3],
+  ["table", measureTable, 1],
+  ["topic", measureTopic, 1],
+] as const;
+
+const names = process.argv.slice(2);
 const browser = await chromium.launch(launchOptions());
 try {
-  for (const [measure, nodes] of [
-    [measureCost, 3],
-    [measureTable, 1],
-    [measureTopic, 1],
-  ] as const) {
+  for (const [, measure, nodes] of MEASUREMENTS.filter(([name]) => names.length === 0 || names.includes(name))) {
     const [cluster, page] = [new Cluster(), await browser.newPage({ viewport: { width: 1280, height: 800 } })];
     try {
       await cluster.start(nodes);
