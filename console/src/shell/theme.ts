@@ -9,10 +9,10 @@ const STORAGE_KEY = "seachange-theme";
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 const current = new Store<Theme>("light");
 
-/** Runs `use` on the browser's storage, which throws if the user has blocked it. */
-function withStorage<T>(use: (storage: Storage) => T): T | undefined {
+/** Runs `action` on the browser's storage, which throws if the user has blocked it. */
+function withStorage<T>(action: (storage: Storage) => T): T | undefined {
   try {
-    return use(localStorage);
+    return action(localStorage);
   } catch {
     return undefined;
   }
