@@ -12,6 +12,7 @@ mod disk;
 mod host_limit;
 pub mod metrics;
 mod network;
+pub mod objects;
 mod pace;
 mod random;
 pub mod real;

@@ -13,9 +13,9 @@ use tracing_subscriber::EnvFilter;
 
 use crate::cli::exit::CliError;
 use crate::cli::output;
-use crate::server::config::{Config, Flags, LogLevels};
+use crate::server::config::{Config, LogLevels, ServeFlags, Settings};
 use crate::server::departed::{self, DataState};
-use crate::server::running::Running;
+use crate::server::running::{Dependencies, Running};
 
 /// The node logs a warning at startup if its open file limit is below this value.
 const RECOMMENDED_OPEN_FILES: u64 = 4096;
@@ -27,7 +27,7 @@ Example:
   seachange serve --data ./seachange-data")]
 pub struct Arguments {
     #[command(flatten)]
-    pub flags: Flags,
+    pub flags: ServeFlags,
     /// Print the listening addresses as one line of JSON
     #[arg(long)]
     pub json: bool,
@@ -58,7 +58,8 @@ impl Arguments {
     /// # Errors
     /// The node could not start, or stopped because of a fatal error.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let config = Config::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
+        let settings = Settings::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
+        let config = settings.config.clone();
         start_log(&config.log, config.log_json, &environment)?;
         raise_files_max();
         if let DataState::Deleted = purge_if_removed(&config, &environment)? {
@@ -66,8 +67,10 @@ impl Arguments {
         }
         // The handlers are installed before the node starts, so that an early signal is not missed.
         let stop = stop_signal(&environment, self.until_stdin_ends)?;
+        let starting =
+            Running::start_with_settings(settings, environment.clone(), Vec::new(), Dependencies::real(&config));
         let mut running = select_biased! {
-            running = Running::start(config.clone(), environment.clone(), Vec::new()).fuse() => match running {
+            running = starting.fuse() => match running {
                 Err(error) if error.removed().is_some() => {
                     handle_removal(&config, &environment, &error.to_string());
                     return Ok(());

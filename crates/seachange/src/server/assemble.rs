@@ -15,7 +15,7 @@ use store::log::LogOptions;
 use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
 
-use super::config::{Address, Config};
+use super::config::{Address, Config, Options};
 use super::{documents, metrics, owner};
 
 /// The time that running requests have to complete when the node stops.
@@ -158,10 +158,12 @@ pub fn real_state(config: &Config) -> OpenState {
 /// See [`Error`].
 pub async fn assemble(
     config: &Config,
+    options: &Options,
     environment: Environment,
     binary: Binary,
     state: OpenState,
 ) -> Result<Assembled, Error> {
+    tracing::trace!(?options, "assembling the node");
     let collector_network = Some(environment.network.clone());
     let (environment, tls) = with_tls(config, environment)?;
     let http = listen(&environment, "http", &config.http).await?;
@@ -194,7 +196,7 @@ pub async fn assemble(
             message: error.to_string(),
         })
     };
-    let options = EdgeOptions {
+    let edge_options = EdgeOptions {
         module_check: Some(Arc::new(check)),
         program_check: Some(program_check),
         linked,
@@ -216,7 +218,7 @@ pub async fn assemble(
         address: advertised_kafka,
         topics: node.topics(),
     });
-    let edge = Edge::serve_with(environment, http, node.cluster(), options, kafka);
+    let edge = Edge::serve_with(environment, http, node.cluster(), edge_options, kafka);
     Ok(Assembled {
         node,
         edge,

@@ -10,7 +10,7 @@ use node::ExitReason;
 use tracing::{info, warn};
 
 use super::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
-use super::config::{Address, Config};
+use super::config::{Address, Config, Options, Settings};
 
 /// Maximum number of attempts for an in-process restart.
 const START_TRIES_MAX: u32 = 30;
@@ -29,6 +29,15 @@ pub struct Dependencies {
     pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
 }
 
+impl Dependencies {
+    pub(crate) fn real(config: &Config) -> Dependencies {
+        Dependencies {
+            state: real_state(config),
+            began: Arc::new(|_| ()),
+        }
+    }
+}
+
 #[doc(hidden)]
 #[deprecated(note = "renamed to `Dependencies`")]
 pub use Dependencies as Over;
@@ -36,6 +45,7 @@ pub use Dependencies as Over;
 /// A running node.
 pub struct Running {
     config: Config,
+    options: Options,
     environment: Environment,
     binary: Binary,
     dependencies: Dependencies,
@@ -50,10 +60,7 @@ impl Running {
     /// # Errors
     /// See [`Error`].
     pub async fn start(config: Config, environment: Environment, binary: impl Into<Binary>) -> Result<Running, Error> {
-        let dependencies = Dependencies {
-            state: real_state(&config),
-            began: Arc::new(|_| ()),
-        };
+        let dependencies = Dependencies::real(&config);
         Running::start_with(config, environment, binary, dependencies).await
     }
 
@@ -73,13 +80,33 @@ impl Running {
     /// # Errors
     /// See [`Error`].
     pub async fn start_with(
-        mut config: Config,
+        config: Config,
         environment: Environment,
         binary: impl Into<Binary>,
         dependencies: Dependencies,
     ) -> Result<Running, Error> {
+        let options = Options::default();
+        Running::start_with_settings(Settings { config, options }, environment, binary, dependencies).await
+    }
+
+    /// Like [`Running::start_with`], but with all settings of `serve`. This function is not part of the supported API.
+    #[doc(hidden)]
+    pub async fn start_with_settings(
+        settings: Settings,
+        environment: Environment,
+        binary: impl Into<Binary>,
+        dependencies: Dependencies,
+    ) -> Result<Running, Error> {
+        let Settings { mut config, options } = settings;
         let binary = binary.into();
-        let instance = assemble(&config, environment.clone(), binary.clone(), dependencies.state.clone()).await?;
+        let instance = assemble(
+            &config,
+            &options,
+            environment.clone(),
+            binary.clone(),
+            dependencies.state.clone(),
+        )
+        .await?;
         (dependencies.began)(&instance);
         let addresses = (instance.http_address(), instance.peer_address());
         // If a free port was selected, the node must use the same port after a restart.
@@ -91,6 +118,7 @@ impl Running {
             .map(|(configured, real)| at_port(configured, real));
         Ok(Running {
             config,
+            options,
             environment,
             binary,
             dependencies,
@@ -205,7 +233,15 @@ impl Running {
         let mut tries = 1;
         loop {
             let state = self.dependencies.state.clone();
-            match assemble(&self.config, self.environment.clone(), self.binary.clone(), state).await {
+            match assemble(
+                &self.config,
+                &self.options,
+                self.environment.clone(),
+                self.binary.clone(),
+                state,
+            )
+            .await
+            {
                 Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
                     warn!(%error, "cannot restart this node yet");
                     tries += 1;

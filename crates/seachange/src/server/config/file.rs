@@ -9,15 +9,22 @@ use serde::{Deserialize, Deserializer};
 
 use super::kind::Kind;
 use super::setting::Source;
-use super::{Flags, LimitsFlags};
+use super::{Flags, LimitsFlags, ServeFlags};
 
 /// The name of the only section. Its settings are also accepted at the top level, but the section takes precedence.
 const LIMITS_SECTION: &str = "limits";
 
-/// Parses the text of a configuration file.
+/// Parses the text of a configuration file that may contain only the settings of the embedding API.
 pub(super) fn parse(text: &str) -> Result<Flags, toml::de::Error> {
     let Table { mut values, section } = toml::from_str::<Table<Flags, true>>(text)?;
     values.limits = section.or(&values.limits);
+    Ok(values)
+}
+
+/// Parses the text of a configuration file of `serve`.
+pub(super) fn parse_all(text: &str) -> Result<ServeFlags, toml::de::Error> {
+    let Table { mut values, section } = toml::from_str::<Table<ServeFlags, true>>(text)?;
+    values.base.limits = section.or(&values.base.limits);
     Ok(values)
 }
 

@@ -2,12 +2,16 @@
 //! precedence, and validated when it is loaded.
 
 mod address;
+mod backup;
 mod file;
+mod founding;
+mod identity;
 mod jwt;
 mod kind;
 mod limits;
 mod log;
 mod observe;
+mod options;
 mod setting;
 
 use std::path::{Path, PathBuf};
@@ -17,10 +21,14 @@ use credentials::{Files, JwtRules, PeerNames};
 
 pub use crate::cli::home;
 pub use address::{Address, InvalidAddress};
+pub use backup::{Backup, BackupFlags};
+pub use founding::{Founding, FoundingFlags};
+pub use identity::{Identity, IdentityFlags};
 pub use jwt::JwtFlags;
 pub use limits::{Limits, LimitsFlags};
 pub use log::LogLevels;
 pub use observe::{Observe, ObserveFlags};
+pub use options::{OptionFlags, Options, ServeFlags, Settings};
 use setting::{Resolved, Source as _, settings, value};
 
 use crate::cli;
@@ -200,7 +208,7 @@ impl Config {
     /// Returns the first invalid setting. See [`Error`].
     pub fn load(flags: &Flags) -> Result<Config, Error> {
         let file = match &flags.config {
-            Some(path) => read(path)?,
+            Some(path) => read(path, file::parse)?,
             None => Flags::default(),
         };
         Config::merge(flags, &file)
@@ -257,13 +265,13 @@ impl Config {
     }
 }
 
-fn read(path: &Path) -> Result<Flags, Error> {
+fn read<F>(path: &Path, parse: fn(&str) -> Result<F, toml::de::Error>) -> Result<F, Error> {
     let text = std::fs::read_to_string(path).map_err(|error| Error::Unreadable {
         path: path.to_path_buf(),
         error,
     })?;
     // Some editors write a byte order mark at the start of a UTF-8 file.
-    file::parse(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(|error| Error::File {
+    parse(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(|error| Error::File {
         path: path.to_path_buf(),
         reason: error.to_string().trim_end().to_owned(),
     })
@@ -313,7 +321,7 @@ fn hosts(setting: &Resolved<String>) -> Result<Vec<String>, Error> {
 
 #[cfg(test)]
 pub(crate) fn declared_settings() -> Vec<setting::Setting> {
-    Flags::settings()
+    ServeFlags::settings()
 }
 
 #[cfg(test)]

@@ -68,7 +68,14 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         ..environment.clone()
     };
     let config = Config::load(&flags)?;
-    let running = assemble(&config, alone, Vec::new().into(), real_state(&config)).await?;
+    let running = assemble(
+        &config,
+        &Default::default(),
+        alone,
+        Vec::new().into(),
+        real_state(&config),
+    )
+    .await?;
     let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
     running.shutdown().await;
     taken.map(|()| to)

@@ -1,0 +1,68 @@
+//! The settings that release 0.2.0 did not have. [`Config`] and [`Flags`] are released, and cannot gain fields.
+
+use super::backup::{Backup, BackupFlags};
+use super::founding::{Founding, FoundingFlags};
+use super::identity::{Identity, IdentityFlags};
+use super::setting::{self, Source as _, settings};
+use super::{Config, Error, Flags, file, read};
+
+settings! {
+    /// The settings of [`Options`] as flags.
+    flags OptionFlags;
+    /// The settings of a node that are not part of [`Config`].
+    config Options;
+    settings {}
+    nested {
+        founding: FoundingFlags;
+        identity: IdentityFlags;
+        backup: BackupFlags;
+    }
+    derived {
+        /// How an empty node founds or joins a cluster.
+        founding: Founding = founding;
+        /// Additional certificates and identity providers.
+        identity: Identity = identity;
+        /// Continuous backup.
+        backup: Backup = backup;
+    }
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        OptionFlags::default().resolve().expect("the defaults are valid")
+    }
+}
+
+settings! {
+    /// All flags of `serve`.
+    flags ServeFlags;
+    /// All settings of a node.
+    config Settings;
+    settings {}
+    nested {
+        base: Flags;
+        options: OptionFlags;
+    }
+    derived {
+        /// The settings that the embedding API also has.
+        config: Config = base;
+        /// The other settings.
+        options: Options = options;
+    }
+}
+
+impl Settings {
+    /// Builds the settings from the flags and their environment variables, the configuration file, and the defaults.
+    ///
+    /// # Errors
+    /// Returns the first invalid setting.
+    pub fn load(flags: &ServeFlags) -> Result<Settings, Error> {
+        let file = match &flags.base.config {
+            Some(path) => read(path, file::parse_all)?,
+            None => ServeFlags::default(),
+        };
+        let settings = flags.or(&file).resolve()?;
+        settings.config.check()?;
+        Ok(settings)
+    }
+}
