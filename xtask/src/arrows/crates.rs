@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
     ("machine", &[]),
     ("environment", &[]),
     ("store", &["machine", "environment", "record-batch"]),
@@ -23,6 +23,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
     ("credentials", &["environment", "json"]),
     ("client", &["environment", "json", "record-batch"]),
     ("json", &[]),
+    ("objects", &["environment"]),
     ("record-batch", &[]),
     ("sdk", &[]),
     (
@@ -38,6 +39,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
             "credentials",
             "json",
             "kafka",
+            "objects",
         ],
     ),
     (
@@ -62,11 +64,13 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
 ];
 
 /// Third-party crates on which only the listed workspace crates may depend. `machine` has a separate, complete list.
-const RESTRICTED_CRATES: [(&str, &[&str]); 6] = [
+const RESTRICTED_CRATES: [(&str, &[&str]); 8] = [
     ("openraft", &["node"]),
     ("wasmtime", &["host"]),
     ("wasmparser", &["host"]),
     ("fjall", &["store"]),
+    ("object_store", &["objects"]),
+    ("age", &["objects"]),
     ("axum", &["edge"]),
     ("rustls", &["credentials"]),
 ];

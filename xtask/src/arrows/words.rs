@@ -50,8 +50,12 @@ const RULES: [Rule; 5] = [
         ],
         under: &["crates/"],
         // The explorer runs simulations in parallel on real threads, with a real time limit. No simulation can observe
-        // either.
-        except: &["crates/environment/", "crates/sim/src/explore.rs"],
+        // either. The simulator replaces all of crates/objects.
+        except: &[
+            "crates/environment/",
+            "crates/objects/src/runtime.rs",
+            "crates/sim/src/explore.rs",
+        ],
         applies_to_tests: false,
         advice: "use environment::Environment, so that the simulator can replace it",
     },

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret;
-use age::{Identity, Recipient, pq};
+use age::{Identity, Recipient, pq, x25519};
 
 use crate::Error;
 use crate::reload::{Cached, read_text};
@@ -54,6 +54,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
+    #[allow(deprecated)] // age prefers post-quantum keys, but `age-keygen` writes X25519 keys by default.
     fn parse(text: &str) -> Result<Keys, String> {
         let mut keys = Keys::default();
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -64,18 +65,25 @@ impl Keys {
                 keys.add_identity(identity.to_public(), identity);
             } else if let Ok(recipient) = line.parse::<pq::Recipient>() {
                 keys.recipients.push(Box::new(recipient));
+            } else if let Ok(identity) = line.parse::<x25519::Identity>() {
+                keys.add_identity(identity.to_public(), identity);
+            } else if let Ok(recipient) = line.parse::<x25519::Recipient>() {
+                keys.recipients.push(Box::new(recipient));
             } else {
                 return Err(format!(
-                    "line {number} is neither an age identity (AGE-SECRET-KEY-PQ-1...) nor a recipient (age1pq1...). \
-                     Create a key with `age-keygen -pq`"
+                    "line {number} is neither an age identity (AGE-SECRET-KEY-...) nor a recipient (age1...). \
+                     Create a key with `age-keygen`"
                 ));
             }
         }
         if keys.identities.is_empty() {
-            return Err("it contains no identity. Create one with `age-keygen -pq`".to_owned());
+            return Err("it contains no identity. Create one with `age-keygen`".to_owned());
         }
         if keys.recipients.len() > RECIPIENTS_MAX {
             return Err(format!("it lists more than {} recipients", RECIPIENTS_MAX - 1));
+        }
+        if age::Encryptor::with_recipients(keys.recipients()).is_err() {
+            return Err("the first identity and the recipients must be all post-quantum or all X25519".to_owned());
         }
         Ok(keys)
     }
@@ -110,6 +118,16 @@ mod tests {
         let secret = key.lines().last().unwrap();
         let problem = Keys::parse(&format!("# comment\n{secret}X")).err().unwrap();
         assert!(problem.contains("line 2") && !problem.contains(&secret[20..]));
+    }
+
+    #[test]
+    #[allow(deprecated)]
+    fn key_types_mix_only_for_decryption() {
+        let classic = x25519::Identity::generate();
+        let secret = classic.to_string();
+        assert!(Keys::parse(secret.expose_secret()).is_ok());
+        assert!(Keys::parse(&(generate_key() + secret.expose_secret())).is_ok());
+        assert!(Keys::parse(&format!("{}{}", generate_key(), classic.to_public())).is_err());
     }
 
     #[test]
