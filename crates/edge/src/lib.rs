@@ -12,6 +12,7 @@ mod api;
 mod apps;
 mod assemble;
 mod authenticator;
+mod backup;
 mod blobs;
 mod cluster;
 mod codes;

@@ -13,13 +13,14 @@
 //! | `storage` | Checkpoints, snapshots and repair |
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
-//! | `apps`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables` | Each feature's tasks |
+//! | `apps`, `backup`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables` | Each feature's tasks |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
 
 mod apps;
 mod background;
+pub mod backup;
 #[doc(hidden)]
 pub mod decoders;
 mod kafka;

@@ -1,4 +1,5 @@
 mod access;
+mod backup;
 mod health;
 mod import;
 mod internal_commands;

@@ -63,6 +63,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
         }
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
         C::SplitBrain => Critical,
+        C::ClusterPaused | C::BackupLagging | C::BackupGap => Warning,
+        C::BackupRetrying => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete => Warning,
         C::MigrationBlocked
@@ -113,6 +115,9 @@ fn remedy(code: HealthCode) -> &'static str {
         | C::FinalizeIncomplete => "follow the instructions in the cause, and see docs/runbooks/stuck-migration.md",
         C::SplitBrain => "stop one of the clusters immediately, and see docs/runbooks/split-brain.md",
         C::ChangeBlocked => "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md",
+        C::ClusterPaused => "check its data, then run `seachange resume`",
+        C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
+        C::BackupGap => "`seachange backup list` shows the entries that can be restored",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

@@ -4,6 +4,7 @@
 //! is a pure function that turns them into a report. A node runs both for `GET /v1/health`, and the command line runs
 //! both if it cannot use that route.
 
+mod backup;
 mod finding;
 pub mod format;
 mod observations;
@@ -16,6 +17,7 @@ mod scrape;
 mod tests;
 pub mod thresholds;
 
+pub use backup::describe_backup;
 pub use finding::cause_includes_remedy;
 pub use observations::{MemberObservation, Observations, Unreachable};
 pub use probe::{MEMBER_TIMEOUT, Prober, SAMPLE_SECONDS_MAX, observe_members, response_time_max};
@@ -30,6 +32,7 @@ pub fn evaluate(observations: &Observations) -> HealthReport {
     let metrics = performance::measure(observations);
     let mut findings = rules::problems(observations, &overview, &metrics);
     findings.extend(metrics.iter().flat_map(performance::findings));
+    findings.extend(backup::findings(&overview));
     findings.extend(rules::notices(&overview));
     HealthReport {
         ok: findings.iter().all(|finding| finding.severity == HealthSeverity::Info),

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::Scrape;
-use crate::wire::{ChangeRecord, FailedTimers, Member, NodeProblem, Readiness, Status, StatusDetails, TimerBacklog};
+use crate::wire::{
+    BackupStatus, ChangeRecord, FailedTimers, Member, NodeProblem, Readiness, Status, StatusDetails, TimerBacklog,
+};
 
 /// The responses of a cluster's members.
 #[derive(Debug, Clone)]
@@ -22,6 +24,10 @@ pub struct Observations {
     pub failed_timers: Option<Vec<FailedTimers>>,
     /// Whether a request that the cluster forwards to its successor failed.
     pub forwarding_fails: bool,
+    /// The state of the leader's continuous backup.
+    pub backup: Option<BackupStatus>,
+    /// Whether the cluster was restored, and has not been resumed.
+    pub paused: bool,
 }
 
 /// The responses of one member.
@@ -81,11 +87,17 @@ impl Observations {
             timer_backlog: TimerBacklog::default(),
             failed_timers: Some(Vec::new()),
             forwarding_fails: false,
+            backup: None,
+            paused: false,
         }
     }
 
-    /// Records the response to `GET /v1/status?failed_timers=true`, or that there was none.
+    /// Records the leader's response to `GET /v1/status?failed_timers=true`, or that there was none.
     pub fn set_timers(&mut self, details: Option<StatusDetails>) {
+        (self.backup, self.paused) = details
+            .as_ref()
+            .map(|it| (it.backup.clone(), it.paused))
+            .unwrap_or_default();
         let timers = details.map(|details| (details.timer_backlog, details.failed_timers));
         (self.timer_backlog, self.failed_timers) = timers.unwrap_or_default();
     }

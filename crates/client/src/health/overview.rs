@@ -36,6 +36,8 @@ pub(super) fn of(observations: &Observations) -> ClusterOverview {
         log_ahead_ms: max(|status| status.log_ahead_ms),
         timer_backlog: observations.timer_backlog,
         failed_timers: failed_timers.or_else(|| (newest.level < FAILED_TIMERS_LEVEL).then(Vec::new)),
+        backup: observations.backup.clone(),
+        paused: observations.paused,
         committed,
         may_fail: fault_tolerance(&members),
         members,

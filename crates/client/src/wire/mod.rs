@@ -48,6 +48,7 @@ pub use v1::{
     TraceList, TraceStage, TrimRequest, UnconvertedRow, UpcastSpec, UsageList, Verdict, VerifiedRecord, VerifyRecord,
     VersionInfo, VersionSwitch, WatchRecord, Watched, WithoutRequest, from_base64, heartbeat, to_base64, whole_bytes,
 };
+pub use v1::{BackupStatus, Resumed};
 pub use v1::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
 pub use v1::{
     ExtendedMigrationRequest, MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts,

@@ -31,7 +31,7 @@ use crate::service::Api;
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
-use crate::{activity, apps, blobs, console, documents, members, streams, tables};
+use crate::{activity, apps, backup, blobs, console, documents, members, streams, tables};
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
@@ -161,6 +161,7 @@ routes! {
     put "/v1/modules/{module}" => modules::store, To(Change);
     get "/v1/openapi.json" => openapi::show, Public;
     get "/v1/packages/transform/{file}" => transform_package::read, To(See);
+    post "/v1/resume" => backup::resume, To(Operate);
     get "/v1/roles" => roles::list, To(Administer);
     put "/v1/roles/{role}" => roles::set, To(Administer);
     delete "/v1/roles/{role}" => roles::remove, To(Administer);

@@ -12,7 +12,7 @@ use crate::routing::proxy::{self, CLUSTER_HEADER, Upstream};
 use crate::routing::router::Router;
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 20] = [
+const LOCAL_PATHS: [&str; 21] = [
     "activity",
     "copies",
     "docs",
@@ -25,6 +25,7 @@ const LOCAL_PATHS: [&str; 20] = [
     "members",
     "migrations",
     "openapi.json",
+    "resume",
     "settings",
     "snapshots",
     "status",

@@ -71,6 +71,27 @@ pub struct Status {
     pub elections: u64,
 }
 
+/// The state of the continuous backup, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupStatus {
+    /// The destination's URL.
+    pub destination: String,
+    /// The last entry that can be restored, and its log time.
+    pub restorable: Option<(Index, crate::TimeMs)>,
+    /// The time since the backup last contained every entry that the node had applied, or since the node started.
+    pub age_ms: u64,
+    /// The time since this node last had to leave out entries.
+    pub gap_age_ms: Option<u64>,
+    /// The last error, if an upload or a deletion is failing.
+    pub error: Option<String>,
+    /// The number of times that this node has left out entries since it started.
+    pub gaps: u64,
+    /// The number of failed attempts since the node started.
+    pub failures: u64,
+    /// The bytes that the node has uploaded since it started.
+    pub uploaded_bytes: u64,
+}
+
 /// A problem with the cluster's data or service that needs an operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -211,6 +232,18 @@ pub trait Overview: Send + Sync {
     /// Returns the backlog in this node's state. The default is for implementations that hold no state.
     fn timer_backlog(&self) -> TimerBacklog {
         TimerBacklog::default()
+    }
+    /// Returns the state of the continuous backup, if this node writes one.
+    fn backup(&self) -> Option<BackupStatus> {
+        None
+    }
+    /// Returns whether the cluster was restored from a continuous backup, and has not been resumed.
+    fn is_paused(&self) -> bool {
+        false
+    }
+    /// Ends the pause of a restored cluster. Returns whether it was paused.
+    fn resume(&self) -> Pending<'_, Result<bool, super::ReadError>> {
+        Box::pin(std::future::ready(Ok(false)))
     }
     /// Returns the counts of applied commands. The default is for implementations that hold no state.
     fn command_counts(&self) -> CommandCounts {

@@ -60,6 +60,8 @@ pub struct Config {
     pub retention: Retention,
     /// Options for snapshots, scrubs and the disk reserve.
     pub maintenance: MaintenanceOptions,
+    /// The continuous backup, if it is enabled.
+    pub backup: Option<crate::backup::Options>,
 }
 
 impl Config {
@@ -271,6 +273,15 @@ impl Node {
 
     /// Writes a checkpoint and stops the node.
     pub async fn shutdown(self) {
+        if let Some(backup) = self
+            .handle
+            .backup
+            .as_ref()
+            .filter(|_| self.handle.group.other_leader().is_none())
+        {
+            let applied = self.handle.applied_state.applied.get();
+            backup.flush(self.handle.leader.environment(), applied).await;
+        }
         let (done, checkpointed) = oneshot::channel();
         if self.applier_sender.send(ApplierMessage::Stop(done)).is_ok() {
             checkpointed.await.ok();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use environment::Environment;
 use machine::log::codec::Codec;
 use machine::{
@@ -108,8 +109,12 @@ pub async fn restore(
     options: RestoreOptions<'_>,
 ) -> Result<Restored, RestoreError> {
     let disk = &*environment.disk;
-    let staged = usize::from(disk.exists(&data.join(RESTORE_STAGING))?);
-    if disk.exists(data)? && disk.list(data)?.len() > staged {
+    let is_content = |entry: &environment::Entry| {
+        ![RESTORE_STAGING, "lost+found"]
+            .iter()
+            .any(|it| entry.path.ends_with(it))
+    };
+    if disk.exists(data)? && disk.list(data)?.iter().any(is_content) {
         return Err(RestoreError::Rejected(format!(
             "{} is not empty: restore into a new or empty directory",
             data.display()
@@ -128,6 +133,38 @@ pub async fn restore(
         )));
     }
     disk.create_dir_all(data)?;
+    let backend = backend(&data.join("state"))?;
+    load_rows(&*backend, reader)?;
+    copy_streams(environment, &bundle, &header, data)?;
+    refound(environment, backend, &header, data, options, false).await
+}
+
+/// Writes the rows of a snapshot to an empty backend, and verifies them.
+pub(crate) fn load_rows(backend: &dyn Backend, reader: Reader) -> Result<(), StorageError> {
+    let (mut batch, mut bytes) = (Vec::<Write>::new(), 0);
+    reader.rows(|table: TableId, key: Bytes, row: Row| -> Result<(), StorageError> {
+        bytes += key.len() + row.document.len();
+        batch.push((table, key, Some(row)));
+        if bytes >= INSTALL_BATCH_BYTES {
+            bytes = 0;
+            backend.write(std::mem::take(&mut batch))?;
+        }
+        Ok(())
+    })?;
+    Ok(backend.write(batch)?)
+}
+
+/// Turns the state and streams in `data`, which `header` describes, into the first node of a new cluster.
+///
+/// `lifts_deadlines` keeps unconfirmed changes from being reverted as soon as log time advances.
+pub(crate) async fn refound(
+    environment: &Environment,
+    backend: Arc<dyn Backend>,
+    header: &Header,
+    data: &Path,
+    options: RestoreOptions<'_>,
+    lifts_deadlines: bool,
+) -> Result<Restored, RestoreError> {
     let cluster = header.cluster.restored(environment.chance.next_u64());
     let founder = RegisterNode {
         nonce: environment.chance.next_u64(),
@@ -138,11 +175,46 @@ pub async fn restore(
         level_max: LEVEL_MAX,
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let backend = backend(&data.join("state"))?;
-    let (node, level, sums) = load(&*backend, reader, &header, cluster, options, &founder)?;
+    let no_catalog = || RestoreError::Rejected(NO_CATALOG.to_owned());
+    let (mut sums, mut found) = (RowSums::default(), None);
+    backend.view().rows(&mut |table, key, row| {
+        match catalog_in(table, key, row) {
+            Some(catalog) => found = Some((table, Bytes::copy_from_slice(key), row.clone(), catalog)),
+            None => sums.add(table, key, row),
+        }
+        true
+    })?;
+    let (table, key, mut row, mut catalog) = found.ok_or_else(no_catalog)?;
+    if options.reset_tls {
+        catalog.cluster.security = Security::default();
+    }
+    if lifts_deadlines {
+        catalog
+            .safeguard_states
+            .values_mut()
+            .for_each(|state| state.deadline = None);
+    }
+    // An entry before the restored one may have been skipped by a later decision, which the new log does not have.
+    for skipped in catalog.skipped.values_mut() {
+        skipped.by = skipped.by.min(header.index);
+    }
+    row.document = catalog.to_bytes().into();
+    let (row, founded) = restore_row(table, &key, row, cluster, options.keep_tokens, &founder)?;
+    let (node, level) = founded.ok_or_else(no_catalog)?;
+    sums.add(table, &key, &row);
+    if sums.digested != header.digest.rows {
+        return Err(RestoreError::Rejected(
+            "the restored rows do not match their digest".to_owned(),
+        ));
+    }
+    let alone = BTreeMap::from([(node, String::new())]);
+    let members = lone_voter_record(header.index, header.term, node, alone)
+        .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))?;
+    let mut batch = vec![(table, key, Some(row))];
+    batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
+    backend.write(batch)?;
     drop(backend);
-    copy_streams(environment, &bundle, &header, data)?;
-    begin_log(environment, &header, data, Identity { cluster, node }).await?;
+    begin_log(environment, header, data, Identity { cluster, node }).await?;
     let identity = StoredIdentity {
         cluster,
         node,
@@ -150,7 +222,7 @@ pub async fn restore(
         level,
     };
     // Write the identity last, so that an interrupted restore is not a valid data directory.
-    identity::write(disk, data, &identity)?;
+    identity::write(&*environment.disk, data, &identity)?;
     Ok(Restored {
         cluster,
         from: header.cluster,
@@ -160,46 +232,6 @@ pub async fn restore(
         rows: sums.rows,
         level,
     })
-}
-
-/// Writes the rows, with the catalog of the new cluster. Returns the first node's id, the level, and the checksums of
-/// the rows.
-fn load(
-    backend: &dyn Backend,
-    reader: Reader,
-    header: &Header,
-    cluster: ClusterId,
-    options: RestoreOptions<'_>,
-    founder: &RegisterNode,
-) -> Result<(NodeId, Level, RowSums), RestoreError> {
-    let mut batch: Vec<Write> = Vec::new();
-    let (mut bytes, mut founded_as, mut sums) = (0, None, RowSums::default());
-    let take = |table: TableId, key: bytes::Bytes, mut row: Row| -> Result<(), RestoreError> {
-        if options.reset_tls
-            && let Some(mut catalog) = catalog_in(table, &key, &row)
-        {
-            catalog.cluster.security = Security::default();
-            row.document = catalog.to_bytes().into();
-        }
-        let (row, founded) = restore_row(table, &key, row, cluster, options.keep_tokens, founder)?;
-        founded_as = founded_as.or(founded);
-        sums.add(table, &key, &row);
-        bytes += key.len() + row.document.len();
-        batch.push((table, key, Some(row)));
-        if bytes >= INSTALL_BATCH_BYTES {
-            bytes = 0;
-            backend.write(std::mem::take(&mut batch))?;
-        }
-        Ok(())
-    };
-    reader.rows(take)?;
-    let (node, level) = founded_as.ok_or_else(|| RestoreError::Rejected(NO_CATALOG.to_owned()))?;
-    let alone = BTreeMap::from([(node, String::new())]);
-    let members = lone_voter_record(header.index, header.term, node, alone)
-        .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))?;
-    batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
-    backend.write(batch)?;
-    Ok((node, level, sums))
 }
 
 /// Copies the stream segments, so that the backup stays intact.

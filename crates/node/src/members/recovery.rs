@@ -99,7 +99,7 @@ struct DataDirectory {
 }
 
 /// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
-const SKIPPED_TERMS: u64 = 1000;
+pub const SKIPPED_TERMS: u64 = 1000;
 
 type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
 

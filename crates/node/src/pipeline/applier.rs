@@ -409,6 +409,7 @@ impl Applier {
             }
             ApplierMessage::Checkpointed(Err(error)) => return Some(End::Halted(error.to_string())),
             ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
+            ApplierMessage::Listing(done) => drop(done.send(Ok(self.streams.listing()))),
             ApplierMessage::ListingReleased => {
                 let removal = self.streams.remove_postponed();
                 self.environment

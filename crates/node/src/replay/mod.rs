@@ -9,7 +9,7 @@ mod copy;
 mod difference_checker;
 mod error;
 mod overlay_disk;
-mod player;
+pub(crate) mod player;
 mod proof;
 mod recording;
 mod rule_changes;

@@ -9,25 +9,28 @@ use machine::{
 };
 use store::EntryTxn;
 use store::state::{Backend, MemoryBackend, State, Write};
+use store::streams::Streams;
 
 use super::{Candidate, Error};
 use crate::limits::REPLAY_LOAD_ROWS;
 
-/// An in-memory state machine, with everything that it needs to apply entries.
-pub(super) struct Player {
+/// A state machine outside a node, with everything that it needs to apply entries.
+pub(crate) struct Player {
     pub registry: Registry,
     pub machine: Machine,
     pub state: State,
+    /// The streams that receive the events. Without them, the events are returned instead.
+    pub streams: Option<Streams>,
     applications: Host,
     converter: Host,
     skips: Arc<Skips>,
 }
 
 /// The entries to skip, each with the index and contents of its skip decision.
-pub(super) type Skips = BTreeMap<Index, (Index, SkipEntry)>;
+pub(crate) type Skips = BTreeMap<Index, (Index, SkipEntry)>;
 
 /// An entry's output, and its events with their streams.
-pub(super) type Played = (Output, Vec<(String, Event)>);
+pub(crate) type Played = (Output, Vec<(String, Event)>);
 
 impl Player {
     /// Creates a player by loading the state machine from `state`.
@@ -42,6 +45,7 @@ impl Player {
             registry: registry.clone(),
             machine,
             state,
+            streams: None,
             applications: registry.host(),
             converter: registry.host(),
             skips: Arc::default(),
@@ -100,6 +104,9 @@ impl Player {
 
     fn apply_once(&mut self, index: Index, payload: &[u8]) -> Result<Played, Stop> {
         let mut txn = EntryTxn::new(&mut self.state);
+        if self.streams.is_some() && self.machine.catalog().has(machine::Feature::Topics) {
+            txn.split_batches();
+        }
         let mut world = World {
             txn: &mut txn,
             applications: &mut self.applications,
@@ -111,7 +118,15 @@ impl Player {
             Some((by, skip)) => self.machine.skip(index, payload, *by, skip, LEVEL_MAX)?,
             None => self.machine.apply(index, payload, &mut world)?,
         };
-        Ok((output, txn.into_events().collect()))
+        let Some(streams) = &mut self.streams else {
+            return Ok((output, txn.into_events().collect()));
+        };
+        let appended = txn
+            .append_events(self.machine.time(), streams)
+            .and_then(|()| streams.flush());
+        appended.map_err(|error| Stop::Halt(error.to_string()))?;
+        streams.trim(self.machine.stream_starts());
+        Ok((output, Vec::new()))
     }
 
     /// Prepares every required version that is not ready. Returns an error message for each version that fails.

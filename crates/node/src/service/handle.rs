@@ -25,6 +25,8 @@ use store::log::Log;
 use store::streams::StreamReader;
 
 use super::{problems, readiness};
+use crate::backup::pause::{self, PAUSED};
+use crate::backup::upload::BackupProgress;
 use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT};
 use crate::members::drain;
 use crate::members::fitness::Fitness;
@@ -96,6 +98,8 @@ pub struct Handle {
     pub registry: Registry,
     /// Held from a drain's quorum check until the drain is applied, so that each check accounts for all earlier drains.
     pub draining: Mutex<()>,
+    /// The progress of the continuous backup, if it is enabled.
+    pub backup: Option<Arc<BackupProgress>>,
 }
 
 impl Handle {
@@ -103,6 +107,7 @@ impl Handle {
     fn require_serving(&self) -> Result<LeaderTerm, SubmitError> {
         let term = self.require_leading()?;
         self.disk_space.check(Purpose::Normal)?;
+        self.require_resumed()?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
         if catalog.serves() {
@@ -111,6 +116,13 @@ impl Handle {
             // Report this like a missing leader, so that the request is held until the takeover is decided.
             Err(SubmitError::NotLeader { leader: None })
         }
+    }
+
+    fn require_resumed(&self) -> Result<(), SubmitError> {
+        if self.applied_state.is_paused() {
+            return Err(SubmitError::Unavailable(PAUSED.to_owned()));
+        }
+        Ok(())
     }
 
     fn require_leading(&self) -> Result<Term, SubmitError> {
@@ -186,6 +198,11 @@ impl Handle {
         let is_client_request = body.is_client_request();
         if is_client_request {
             self.require_serving()?;
+        }
+        if let Body::RegisterNode(newcomer) = body.bare()
+            && (self.applied_state.catalog().cluster.nodes.values()).all(|node| node.nonce != newcomer.nonce)
+        {
+            self.require_resumed()?;
         }
         if let Some(needed) = body.needs().filter(|needed| !self.applied_state.catalog().has(*needed)) {
             let reason = format!(
@@ -672,6 +689,19 @@ impl Overview for Handle {
             due: self.metrics.timers_due.get().max(1),
             lag_ms,
         })
+    }
+
+    fn backup(&self) -> Option<machine::BackupStatus> {
+        let progress = self.backup.as_ref().filter(|_| !self.applied_state.is_paused())?;
+        Some(progress.status(self.metrics.clock.now()))
+    }
+
+    fn is_paused(&self) -> bool {
+        self.applied_state.is_paused()
+    }
+
+    fn resume(&self) -> Pending<'_, Result<bool, ReadError>> {
+        Box::pin(pause::resume(&self.maintenance, &self.applied_state))
     }
 
     fn command_counts(&self) -> machine::CommandCounts {

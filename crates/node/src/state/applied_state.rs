@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use machine::{
     Catalog, ChangeId, Comparison, Consumers, Index, Machine, NodeId, Problem, Service, StateDigest, TimeMs,
@@ -86,6 +87,8 @@ pub struct AppliedState {
     duplicates: Mutex<DuplicateNodes>,
     /// The reason why no cluster is serving, and this cluster's service state at the time of that finding.
     service_fault: Mutex<Option<(Service, Problem)>>,
+    /// Whether the cluster was restored and has not been resumed.
+    paused: AtomicBool,
     /// The leader's findings about other clusters, and their reports.
     pub cluster_reports: ClusterReports,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
@@ -177,6 +180,15 @@ impl AppliedState {
         let fault = self.service_fault.lock();
         let (service, reason) = fault.as_ref()?;
         (*service == catalog.cluster.service).then(|| reason.clone())
+    }
+
+    /// Returns whether the cluster was restored and has not been resumed.
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Acquire)
+    }
+
+    pub fn set_paused(&self, is_paused: bool) {
+        self.paused.store(is_paused, Ordering::Release);
     }
 
     /// Returns the log time of the last applied entry.

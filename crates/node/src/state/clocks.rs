@@ -81,6 +81,9 @@ impl Clocks {
     /// Returns the log time for the leader's next entry. The result never decreases.
     pub fn log_time(&self) -> TimeMs {
         let in_log = self.0.applied_state.time().0;
+        if self.0.applied_state.is_paused() {
+            return TimeMs(in_log);
+        }
         let mut known = self.0.known.lock();
         let now = self.0.clock.now();
         let (last, at) = known.last;
@@ -101,6 +104,9 @@ impl Clocks {
     /// Returns a lower bound on the time of every entry proposed from now on. It is the later of log time and the time
     /// that a majority of the voters' clocks have reached. Unlike [`Clocks::log_time`], this is meaningful on any node.
     pub fn lower_bound(&self) -> TimeMs {
+        if self.0.applied_state.is_paused() {
+            return self.0.applied_state.time();
+        }
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
         let reached = TimeMs(bounds.map_or(0, |bounds| bounds.reached));
         reached.max(self.0.applied_state.time())

@@ -26,6 +26,8 @@ pub enum ApplierMessage {
     View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
     /// A snapshot or scrub has finished and no longer needs the stream files.
     ListingReleased,
+    /// Requests a listing of the stream segments, which keeps them from being deleted.
+    Listing(oneshot::Sender<Result<store::streams::Listing, StorageProblem>>),
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }

@@ -80,6 +80,11 @@ impl DiskSpace {
         self.free() < self.0.reserve
     }
 
+    /// Returns the free space that is not reserved.
+    pub fn above_reserve(&self) -> u64 {
+        self.free().saturating_sub(self.0.reserve)
+    }
+
     /// Returns the reason why this node would reject writes as the leader, if there is one.
     pub fn shortage(&self) -> Option<String> {
         let (free, reserve) = (self.free(), self.0.reserve);

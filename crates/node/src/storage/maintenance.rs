@@ -82,6 +82,20 @@ pub struct MaintenanceCounts {
     pub scans_failed: Counter,
 }
 
+/// A guard that keeps stream segments from being deleted.
+pub(crate) struct SegmentHold {
+    listing: Option<store::streams::Listing>,
+    applier: mpsc::UnboundedSender<ApplierMessage>,
+}
+
+impl Drop for SegmentHold {
+    fn drop(&mut self) {
+        drop(self.listing.take());
+        // The applier may have stopped.
+        self.applier.send(ApplierMessage::ListingReleased).ok();
+    }
+}
+
 impl Maintenance {
     pub(crate) fn new(
         environment: &Environment,
@@ -182,6 +196,18 @@ impl Maintenance {
             warn!(error = error.to_string(), "cannot release the data retained for replay");
         }
         is_retaining
+    }
+
+    /// Retains the log after the entry `after` for the continuous backup, or releases it.
+    pub(crate) fn hold_log_for_backup(&self, after: Option<Index>) {
+        self.0.retained.hold_for_backup(after);
+    }
+
+    /// Keeps trimmed stream segments from being deleted until the result is dropped.
+    pub(crate) async fn hold_segments(&self) -> Result<SegmentHold, StorageError> {
+        let listing = Some(self.ask_applier(ApplierMessage::Listing).await?);
+        let applier = self.0.applier.clone();
+        Ok(SegmentHold { listing, applier })
     }
 
     /// Returns a view of the rows at the next checkpoint, with the checkpoint's index.

@@ -1,5 +1,5 @@
 //! Retains the data that is needed to replay the log across a change, within a size limit: the last state before the
-//! change switched versions, and the log after that state.
+//! change switched versions, and the log after that state. It also retains the log that a backup has yet to upload.
 
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ struct Shared {
 struct Purges {
     /// Index of the state after which the log is retained.
     pinned: Option<Index>,
+    /// Index after which the log is retained for the continuous backup.
+    backup: Option<Index>,
     /// Index up to which Raft has requested a purge.
     requested: Index,
 }
@@ -35,7 +37,10 @@ struct Purges {
 impl Purges {
     /// Returns the index up to which the log may actually be purged.
     fn allowed(&self) -> Index {
-        self.pinned.map_or(self.requested, |pinned| pinned.min(self.requested))
+        self.pinned
+            .into_iter()
+            .chain(self.backup)
+            .fold(self.requested, Index::min)
     }
 }
 
@@ -95,6 +100,13 @@ impl ReplayRetention {
             self.0.snapshot_store.drop_old(before)?;
         }
         Ok(())
+    }
+
+    /// Retains the log after the entry `after` for the continuous backup, or releases it.
+    pub fn hold_for_backup(&self, after: Option<Index>) {
+        if std::mem::replace(&mut self.0.purges.lock().backup, after) != after {
+            self.purge_allowed();
+        }
     }
 
     fn hold(&self, pinned: Option<Index>) -> Result<(), StorageError> {

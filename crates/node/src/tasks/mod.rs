@@ -18,6 +18,8 @@ use crate::apps::modules::ModuleLoader;
 use crate::apps::rehearsal_task;
 use crate::apps::verification_task::RowVerifier;
 use crate::background::{LeaderGate, Proposer, StateWatch};
+use crate::backup::upload::Uploader;
+use crate::backup::{self, Bucket};
 use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub, snapshots};
 use crate::members::admission::MembershipReconciler;
 use crate::members::clock_task::ClockPoller;
@@ -48,6 +50,7 @@ pub struct TaskConfig {
     pub join: Option<String>,
     pub options: MaintenanceOptions,
     pub retention: Retention,
+    pub backup: Option<backup::Options>,
 }
 
 /// Starts all background tasks. `applied_bytes` is the total size of the entries applied since startup.
@@ -83,6 +86,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 
     start_leader_tasks(node, config.options, config.retention);
     start_migration_tasks(node);
+    start_backup_tasks(node, config.backup);
 }
 
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
@@ -150,6 +154,24 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
         "local metadata",
         local_metadata::run(watch(node), lifecycle(), group(), log()),
     );
+}
+
+fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
+    let Some((options, progress)) = options.zip(node.backup.clone()) else {
+        return;
+    };
+    let uploader = Uploader {
+        bucket: Bucket::new(node.leader.environment(), options.store.clone()),
+        options,
+        progress,
+        watch: watch(node),
+        gate: gate(node),
+        group: node.group.clone(),
+        log: node.log.clone(),
+        maintenance: node.maintenance.clone(),
+        disk_space: node.disk_space.clone(),
+    };
+    uploader.start();
 }
 
 /// Starts the tasks with which the leader makes decisions for the whole cluster.
@@ -231,7 +253,8 @@ fn start_migration_tasks(node: &Arc<Handle>) {
     spawn_on_leader(node, "ownership", move || ownership::run(state, remote, commands));
 }
 
-/// Runs a clone of `task` each time that this node becomes a leader with current state. See [`LeaderGate`].
+/// Runs a clone of `task` each time that this node becomes a leader with current state. See [`LeaderGate`]. No such task
+/// runs while the cluster is paused.
 fn spawn_on_leader<F>(node: &Handle, name: &'static str, task: impl FnOnce() -> F + Clone + Send + 'static)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -241,6 +264,7 @@ where
     environment.spawn(name, async move {
         while watch.changed().await {
             match gate.current_term() {
+                Some(_) if watch.state.is_paused() => {}
                 Some(term) => {
                     debug!(target: ELECTION, %node, %term, task = name, "starting a leader task");
                     let task = task.clone();

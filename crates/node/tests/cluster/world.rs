@@ -212,6 +212,7 @@ impl World {
             streams: Default::default(),
             maintenance: self.maintenance,
             retention: Default::default(),
+            backup: None,
         };
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());
         let backend = move |directory: &Path| {

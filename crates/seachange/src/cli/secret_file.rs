@@ -1,4 +1,4 @@
-//! Writes newly created tokens to files.
+//! Writes newly created tokens and keys to files.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -30,11 +30,19 @@ pub fn put(path: Option<&Path>, token: &str) -> anyhow::Result<()> {
     let Some(path) = path else {
         return output::line(token);
     };
-    // No mode is set here, because this process creates all of its files as readable only by the owner.
-    let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
-    writeln!(file, "{token}")?;
-    // The cluster stores only a hash, so a lost file cannot be recovered.
-    durable_file::sync(&file, path)?;
+    write(path, token)?;
     output::progress(format!("wrote the token to {}", path.display()));
     Ok(())
+}
+
+/// Writes a secret to a new file that only its owner can read.
+///
+/// # Errors
+/// The file cannot be created or written.
+pub fn write(path: &Path, secret: &str) -> anyhow::Result<()> {
+    // No mode is set here, because this process creates all of its files as readable only by the owner.
+    let mut file = OpenOptions::new().write(true).create_new(true).open(path)?;
+    writeln!(file, "{secret}")?;
+    // No other copy of the secret exists, so a lost file cannot be recovered.
+    Ok(durable_file::sync(&file, path)?)
 }

@@ -9,8 +9,8 @@ use crate::cli::connection::address;
 use crate::cli::credentials::Credentials;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
-use crate::cli::quantity::seconds_within;
-use crate::commands::demo::bench::{self, Plan, migration};
+use crate::cli::quantity::{self, seconds_within};
+use crate::commands::demo::bench::{self, Plan, backup, migration};
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
@@ -19,6 +19,8 @@ pub enum Command {
     Write(WriteArguments),
     /// Measure the copy rate and the pause at the cutover of a migration between two clusters on this machine
     Migration(MigrationArguments),
+    /// Measure the cost of a continuous backup, the loss when all nodes are killed, and the time of a restore
+    Backup(BackupArguments),
 }
 
 /// Flags of `bench write`.
@@ -76,6 +78,28 @@ pub struct MigrationArguments {
     pub json: bool,
 }
 
+/// Flags of `bench backup`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange bench backup --rounds 3 --restore 1GB
+
+The nodes and the encrypted backup are in a temporary directory (TMPDIR), which needs six times the size of --restore.")]
+pub struct BackupArguments {
+    /// Number of measurements of the throughput and the loss
+    #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=100))]
+    pub rounds: u32,
+    /// Duration of each measurement
+    #[arg(long, default_value_t = 10, value_name = "S", value_parser = seconds_within::<1, 3600>)]
+    pub seconds: u32,
+    /// Amounts of data to write and then restore
+    #[arg(long, value_name = "SIZE[,…]", value_delimiter = ',', value_parser = quantity::bytes)]
+    pub restore: Vec<u64>,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub json: bool,
+}
+
 impl Command {
     /// Runs the subcommand.
     ///
@@ -93,7 +117,27 @@ impl Command {
                 unless_interrupted(arguments.run(&environment)).await
             }
             Command::Migration(arguments) => unless_interrupted(arguments.run(&environment)).await,
+            Command::Backup(arguments) => unless_interrupted(arguments.run(&environment)).await,
         }
+    }
+}
+
+impl BackupArguments {
+    async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let plan = backup::Plan {
+            load: Plan {
+                in_flight: 256,
+                connections: 4,
+                batch: 1,
+                bytes: 256,
+                length: Duration::from_secs(self.seconds.into()),
+                tls: false,
+            },
+            rounds: self.rounds,
+            restore_bytes: self.restore,
+        };
+        let report = backup::run(&plan, environment).await?;
+        output::json_or_line(self.json, &report, report.text())
     }
 }
 

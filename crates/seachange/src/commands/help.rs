@@ -21,7 +21,9 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     (
         "Backup and recovery",
-        &["backup", "restore", "verify", "rebuild", "recover", "replay", "entry"],
+        &[
+            "backup", "restore", "resume", "verify", "rebuild", "recover", "replay", "entry",
+        ],
     ),
     ("Security", &["cert", "tls", "access", "role", "token", "audit"]),
     ("Command-line setup", &["context", "completions"]),

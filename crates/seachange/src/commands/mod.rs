@@ -1,6 +1,7 @@
 //! The CLI's subcommands, one per file.
 
 pub mod apps;
+pub mod backup;
 pub mod bench;
 pub mod cluster;
 pub mod completions;
@@ -31,12 +32,13 @@ use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
 use crate::cli::style::ColorWhen;
 use apps::change;
+use backup::{restore, resume};
 use cluster::{doctor, level, settings, status};
 use data::{query, send};
 use kafka::{group, topic};
 use members::{recover, roll};
 use security::{access, audit, cert, role, tls, token};
-use storage::{backup, entry, rebuild, replay, restore, verify};
+use storage::{entry, rebuild, replay, verify};
 use streams::{consumer, stream, tail};
 use tables::{get, scan, watch};
 
@@ -106,10 +108,12 @@ pub enum Command {
     Watch(watch::Arguments),
     /// Read the events of a stream, or the records of a topic's partition
     Tail(tail::Arguments),
-    /// Back up a running cluster as of one log index
+    /// Back up a running cluster as of one log index, or inspect a backup
     Backup(backup::Arguments),
     /// Create the first node of a new cluster from a backup
     Restore(restore::Arguments),
+    /// Resume a cluster that was restored from a continuous backup
+    Resume(resume::Arguments),
     /// Recover a cluster from a surviving member after a permanent loss of quorum
     #[command(
         subcommand,
@@ -219,6 +223,7 @@ impl Arguments {
             Command::Tail(arguments) => arguments.run(environment).await,
             Command::Backup(arguments) => arguments.run(environment).await,
             Command::Restore(arguments) => arguments.run(environment).await,
+            Command::Resume(arguments) => arguments.run(environment).await,
             Command::Recover(command) => command.run(environment).await,
             Command::Verify(arguments) => arguments.run(environment).await,
             Command::Rebuild(arguments) => arguments.run(environment).await,

@@ -16,7 +16,7 @@ use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
 
 use super::config::{Address, Config, Options};
-use super::{documents, metrics, owner};
+use super::{backup, documents, metrics, owner};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -40,6 +40,9 @@ pub enum Error {
     /// The node cannot verify tokens from the identity provider.
     #[error("cannot verify JWTs: {0}")]
     Jwt(credentials::Error),
+    /// The settings of the continuous backup are unusable.
+    #[error("cannot set up the backup: {0}")]
+    Backup(objects::Error),
     /// The data directory's owner secret cannot be stored.
     #[error("cannot store the data directory's secret: {0}")]
     Owner(std::io::Error),
@@ -125,6 +128,8 @@ pub struct Binary {
     pub native: Vec<NativeApplication>,
     /// The highest level that the binary supports.
     pub level_max: Level,
+    /// A continuous backup that replaces the configured one, such as a simulated bucket.
+    pub backup: Option<node::backup::Options>,
 }
 
 impl From<Vec<NativeApplication>> for Binary {
@@ -132,6 +137,7 @@ impl From<Vec<NativeApplication>> for Binary {
         Binary {
             native,
             level_max: LEVEL_MAX,
+            backup: None,
         }
     }
 }
@@ -163,7 +169,6 @@ pub async fn assemble(
     binary: Binary,
     state: OpenState,
 ) -> Result<Assembled, Error> {
-    tracing::trace!(?options, "assembling the node");
     let collector_network = Some(environment.network.clone());
     let (environment, tls) = with_tls(config, environment)?;
     let http = listen(&environment, "http", &config.http).await?;
@@ -185,7 +190,11 @@ pub async fn assemble(
         advertised(&config.advertise_http, http.local_addr()),
         advertised_kafka.clone(),
     ];
-    let node_config = node_config(config, addresses, &registry, binary.level_max);
+    let mut node_config = node_config(config, addresses, &registry, binary.level_max);
+    node_config.backup = binary
+        .backup
+        .map_or_else(|| backup::open(&options.backup), |it| Ok(Some(it)))
+        .map_err(Error::Backup)?;
     let open_state = move |directory: &Path| state(directory);
     let node = Node::start(node_config, environment.clone(), open_state, peer).await?;
     let meter = registry.meter();
@@ -254,6 +263,7 @@ fn node_config(
         },
         streams: StreamOptions::default(),
         maintenance: config.limits.maintenance(),
+        backup: None,
         retention: node::Retention {
             bytes: config.limits.stream_retain_bytes,
             age: config.limits.stream_retain,

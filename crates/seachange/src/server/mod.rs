@@ -1,6 +1,7 @@
 //! The embedding API: a server in your own binary, with native applications linked in.
 
 pub mod assemble;
+pub mod backup;
 pub mod config;
 pub mod departed;
 pub(crate) mod documents;

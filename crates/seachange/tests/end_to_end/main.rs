@@ -8,6 +8,7 @@ mod binary;
 mod collections;
 mod command_line;
 mod consumers;
+mod continuous_backup;
 mod contract;
 mod credential_scope;
 mod demo;
@@ -38,6 +39,8 @@ mod replay;
 mod reserved_key;
 mod roll;
 mod rust_api;
+#[path = "../../../../testing/s3_server.rs"]
+mod s3_server;
 mod secrets;
 mod security;
 mod send_file;

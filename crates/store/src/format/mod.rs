@@ -53,6 +53,10 @@ pub const IDENTITY: Format = Format::new("identity", b"SEAIDEN\n", 2);
 pub const RECORDING: Format = Format::new("recording", b"SEARECO\n", 2);
 /// The marker of a copy for replay, which identifies the source of its log and snapshot.
 pub const COPIED: Format = Format::new("copy marker", b"SEACOPY\n", 1);
+/// A run of log records in a continuous backup.
+pub const BACKUP_PAGE: Format = Format::new("backup page", b"SEAPAGE\n", 1);
+/// The list of a snapshot's stream segments in a continuous backup.
+pub const BACKUP_MANIFEST: Format = Format::new("backup manifest", b"SEADONE\n", 1);
 
 impl Format {
     /// The combined size of the magic and the format number.

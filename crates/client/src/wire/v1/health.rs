@@ -141,6 +141,14 @@ pub enum HealthCode {
     FinalizeIncomplete,
     /// Two clusters accept writes, although one has taken over from the other.
     SplitBrain,
+    /// The cluster was restored from a continuous backup, and has not been resumed.
+    ClusterPaused,
+    /// The continuous backup lacks entries that were applied some time ago.
+    BackupLagging,
+    /// A request to the backup's destination failed, but the backup is still recent.
+    BackupRetrying,
+    /// Entries were purged before they could be uploaded, so they cannot be the target of a restore.
+    BackupGap,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised,
@@ -171,6 +179,12 @@ pub struct ClusterOverview {
     pub timer_backlog: TimerBacklog,
     /// The applications that have failed timers, or null if they could not be counted.
     pub failed_timers: Option<Vec<FailedTimers>>,
+    /// The state of the continuous backup, if the leader writes one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::BackupStatus>,
+    /// Whether the cluster was restored from a continuous backup, and has not been resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
     /// The highest index that any member knows to be committed.
     pub committed: u64,
     /// The members, ordered by id.

@@ -3,6 +3,7 @@
 mod access;
 mod activity;
 mod application;
+mod backup;
 mod batch;
 mod blob;
 mod change;
@@ -61,6 +62,7 @@ pub use application::{
     IndexRecord, ModuleStored, MoveRecord, RemovalRequest, RemovedAt, TablePurged, UsageList, VersionInfo,
     VersionSwitch,
 };
+pub use backup::{BackupStatus, Resumed};
 pub use batch::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, BatchOutcome};
 pub use blob::Blob;
 pub use change::{

@@ -110,6 +110,12 @@ pub struct StatusDetails {
     /// The elements of `troubles`, each with a code. Releases up to 0.2.0 do not send this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<NodeProblem>,
+    /// The state of the continuous backup, if the node writes one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<super::BackupStatus>,
+    /// Whether the cluster was restored from a continuous backup, and has not been resumed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 impl StatusDetails {
@@ -121,6 +127,8 @@ impl StatusDetails {
             timer_backlog,
             failed_timers: None,
             problems: Vec::new(),
+            backup: None,
+            paused: false,
         }
     }
 }

@@ -17,6 +17,8 @@ use store::log::Log;
 use store::streams::StreamReader;
 
 use super::node::{Config, Node, StartError};
+use crate::backup::pause;
+use crate::backup::upload::BackupProgress;
 use crate::limits::{CHECKPOINT_APPLYING, CHECKPOINT_BYTES};
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
@@ -71,6 +73,7 @@ pub async fn start(
 
     let applied_state = Arc::new(AppliedState::default());
     applied_state.publish(AppliedSummary::of(&stores.shared.machine));
+    applied_state.set_paused(pause::is_marked(&*environment.disk, &config.data).map_err(StartError::store)?);
     let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
     let peers = Peers::new(
         environment.clone(),
@@ -101,6 +104,7 @@ pub async fn start(
         join: config.join,
         options: config.maintenance,
         retention: config.retention,
+        backup: config.backup,
     };
     tasks::start(&handle, &applying.shared, applying.applied_bytes, task_config);
     Ok(Node {
@@ -308,6 +312,12 @@ fn start_handle(
         fitness: Fitness::default(),
         registry: config.registry.clone(),
         draining: Default::default(),
+        backup: (config.backup.as_ref()).map(|options| {
+            Arc::new(BackupProgress::new(
+                options.destination.clone(),
+                environment.clock.now(),
+            ))
+        }),
     })
 }
 

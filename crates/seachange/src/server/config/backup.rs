@@ -1,6 +1,8 @@
 //! Settings for continuous backup.
 
-use super::setting::{self, optional, settings};
+use std::path::PathBuf;
+
+use super::setting::{self, optional, settings, value};
 use super::{Error, file, kind};
 
 settings! {
@@ -11,5 +13,18 @@ settings! {
     settings {
         /// Destination of the continuous backup: an s3://, gs://, az:// or file:// URL
         backup_url: Text.value_name("URL").if_unset("disabled") => url: Option<String> = optional;
+        /// File with the destination's credentials, as KEY=VALUE lines
+        backup_credentials_file: File.if_unset("the provider's environment variables")
+            => credentials_file: Option<PathBuf> = optional;
+        /// Get the destination's credentials from the cloud's metadata service or workload identity
+        backup_instance_credentials: Switch.default_value("false") => instance_credentials: bool = value;
+        /// File of age keys; the first encrypts the backup, and all decrypt it
+        backup_key_file: File.if_unset("no encryption") => key_file: Option<PathBuf> = optional;
+        /// Hours for which every entry stays restorable
+        backup_retain_hours: Hours.default_value("168").range(1..=876_000) => retain_hours: u64 = value;
+        /// Maximum hours between two snapshots in the backup
+        backup_snapshot_hours: Hours.default_value("24").range(1..=8760) => snapshot_hours: u64 = value;
+        /// Found a new cluster even if the destination holds another cluster's backup
+        backup_allow_other_clusters: Switch.default_value("false") => allows_other_clusters: bool = value;
     }
 }

@@ -19,6 +19,7 @@ const SECTIONS: &Sections = &[
     ("apply", "applied_ apply_ command module_ timer_"),
     ("changes", "changes"),
     ("consumers", "consumer_"),
+    ("backup", "backup_ paused"),
     ("authentication", "sign_in_"),
     ("storage", "state_ checkpoint_ snapshot stream_ disk_"),
     ("logging", "log_lines_ slow_ traces_ spans_"),

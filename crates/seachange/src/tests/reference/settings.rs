@@ -11,6 +11,7 @@ const NODE_SECTIONS: &Sections = &[
     ("membership", "join learner leave zone keep-removed-hours"),
     ("security", "ca certificate peer-names jwt- insecure-network"),
     ("logging", "log slow-command-ms trace- otlp-"),
+    ("backup", "backup-"),
     (
         "storage",
         "cache- log-segment- log-keep- snapshot- replay- scrub- disk- stream-",

@@ -1,3 +1,4 @@
+use client::health::describe_backup;
 use client::health::format::timer_count;
 use client::wire::{ChangeRecord, ClusterOverview, MemberHealth, Role};
 
@@ -44,6 +45,8 @@ pub(super) fn describe(view: &View) -> String {
         parts.push(view.changes.iter().map(change).collect::<Vec<_>>().join("\n"));
     }
     parts.extend(timers(overview));
+    let backup = overview.backup.as_ref();
+    parts.extend(backup.map(|it| format!("Backup at {}: {}.", it.destination, describe_backup(it))));
     if !overview.level_faults.is_empty() {
         parts.push(faults(overview));
     }

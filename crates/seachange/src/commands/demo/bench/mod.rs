@@ -1,5 +1,6 @@
 //! Benchmarks a cluster with a minimal application, in which each command writes one row.
 
+pub mod backup;
 mod histogram;
 mod load;
 pub mod migration;

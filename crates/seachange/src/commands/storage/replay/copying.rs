@@ -32,7 +32,7 @@ const LOCK: &str = "lock";
 impl CopyDirectory {
     /// Creates and locks the directory `keep`, which must be new or empty, or a temporary directory if `keep` is
     /// `None`.
-    fn new(disk: &Arc<dyn Disk>, keep: Option<&Path>) -> anyhow::Result<CopyDirectory> {
+    pub fn new(disk: &Arc<dyn Disk>, keep: Option<&Path>) -> anyhow::Result<CopyDirectory> {
         let (directory, temporary) = match keep {
             Some(keep) => (keep.to_owned(), None),
             None => {
@@ -59,7 +59,7 @@ impl CopyDirectory {
     }
 
     /// Marks the copy as complete, and releases the lock so that the replay can open the directory.
-    fn finish(&mut self) {
+    pub fn finish(&mut self) {
         self.complete = true;
         self.unlock();
     }

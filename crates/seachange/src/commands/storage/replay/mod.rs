@@ -3,6 +3,7 @@
 
 mod compare;
 mod copying;
+mod from_backup;
 mod record;
 mod show;
 
@@ -22,6 +23,7 @@ use serde_json::json;
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::{home, output};
+use crate::commands::backup::source::BucketFlags;
 use crate::commands::members::recover::backend;
 pub use compare::Differences;
 use record::Recorder;
@@ -40,8 +42,8 @@ pub struct Arguments {
         conflicts_with = "from"
     )]
     pub data: Option<PathBuf>,
-    /// HTTP address of a running node; its snapshot and log are copied, and its digest is compared
-    #[arg(long, value_name = "URL", value_parser = copying::address)]
+    /// HTTP address of a running node, or the URL or directory of a backup; its snapshot and log are copied
+    #[arg(long, value_name = "URL", value_parser = origin)]
     pub from: Option<String>,
     /// Keep the copy in this new or empty directory, for later use with --data [default: a temporary directory]
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path(), requires = "from", conflicts_with = "data")]
@@ -82,6 +84,8 @@ pub struct Arguments {
     /// Print JSON, one object per line
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub bucket: BucketFlags,
 }
 
 const AFTER_HELP: &str = "\
@@ -89,6 +93,7 @@ const AFTER_HELP: &str = "\
 Examples:
   seachange replay --data ./copy
   seachange replay --from http://127.0.0.1:7070 --keep ./copy
+  seachange replay --from s3://backups/ledger --from-index 5000
   seachange replay --data ./copy --at-index 5000 --table ledger/accounts --limit 10
   seachange replay --data ./copy --at-index 5000 --use apps/ledger-2 --diff
   seachange replay --data ./copy --from-index 5000 --to-index 6000 --record ./monday.recording
@@ -99,6 +104,14 @@ Only entries that are known to be committed are applied.
 
 --from copies only what is needed: the newest state before --from-index, or else the node's oldest state, and the log
 after it. The node continues to serve. A copy contains payloads and documents.";
+
+/// Parses the value of `--from`.
+fn origin(text: &str) -> Result<String, client::Error> {
+    if from_backup::is_backup(Path::new(text)) {
+        return Ok(text.to_owned());
+    }
+    copying::address(text)
+}
 
 /// Returns the parser for a log index.
 fn entry() -> clap::builder::RangedU64ValueParser {
@@ -210,6 +223,10 @@ impl Arguments {
                 let address = address.clone();
                 unless_interrupted(self.replay_copy(&address, &environment)).await
             }
+            (None, Some(data)) if from_backup::is_backup(data) => {
+                let directory = data.display().to_string();
+                unless_interrupted(self.replay_copy(&directory, &environment)).await
+            }
             (None, Some(data)) => self.replay(data, &environment),
             (None, None) => Err(CliError::usage("specify --data or --from", "").into()),
         }
@@ -220,7 +237,11 @@ impl Arguments {
     async fn replay_copy(self, address: &str, environment: &Environment) -> anyhow::Result<()> {
         let last = self.at_index.or(self.to_index).map(Index);
         let first = self.from_index.map(Index);
-        let copied = copying::copy(environment, address, self.keep.as_deref(), first, last, self.json).await?;
+        let copied = if from_backup::is_backup(Path::new(address)) {
+            from_backup::copy(&self, Path::new(address), environment).await?
+        } else {
+            copying::copy(environment, address, self.keep.as_deref(), first, last, self.json).await?
+        };
         Printer { json: self.json }.copied(address, &copied, self.keep.as_deref())?;
         let data = copied.directory.directory().to_owned();
         let (done, replayed) = oneshot::channel();

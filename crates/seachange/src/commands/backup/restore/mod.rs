@@ -1,5 +1,6 @@
 //! `seachange restore`: creates a new cluster from a backup or from a stopped node's data directory.
 
+mod point_in_time;
 mod security;
 mod staging;
 mod survivor;
@@ -8,10 +9,14 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use environment::Environment;
-use node::RestoreOptions;
-use serde_json::json;
+use machine::Catalog;
+use node::backup::restore::Target;
+use node::{RestoreOptions, Restored};
+use serde_json::{Value, json};
 
+use self::point_in_time::TargetFlags;
 use self::staging::Staging;
+use super::source::{self, BucketFlags};
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
 use crate::commands::members::recover::{backend, warnings};
@@ -19,10 +24,12 @@ use crate::commands::members::recover::{backend, warnings};
 /// Flags of `restore`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Example:
+Examples:
   seachange restore --from ./backup --data ./restored
+  seachange restore --from s3://backups/ledger --to-time 2026-11-25T14:03:00Z --data ./restored
 
 Then start the first node with: seachange serve --data ./restored
+A cluster that is restored from a continuous backup starts paused, until you run seachange resume.
 
 The restored cluster has a new id, so nodes of the old cluster cannot mix with it. Add more nodes in the usual way:
 seachange serve --join HOST:PORT.
@@ -33,8 +40,8 @@ certificates are still accepted.
 The settings of seachange tls require, trust and distrust are restored, unless you pass --reset-tls.
 Security settings that would be dropped are listed first.")]
 pub struct Arguments {
-    /// Backup directory, or the data directory of a stopped node
-    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+    /// URL of a continuous backup, a backup directory, or the data directory of a stopped node
+    #[arg(long, value_name = "SOURCE", value_parser = home::path())]
     pub from: PathBuf,
     /// Data directory for the first node of the new cluster; must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
@@ -48,6 +55,13 @@ pub struct Arguments {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub target: TargetFlags,
+    #[command(flatten)]
+    pub bucket: BucketFlags,
+    /// Continue if the replay produces a different digest than production recorded
+    #[arg(long)]
+    pub ignore_digests: bool,
 }
 
 impl Arguments {
@@ -56,14 +70,20 @@ impl Arguments {
     /// # Errors
     /// The backup is damaged, the directory is not empty, or the disk failed.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let options = RestoreOptions {
-            name: "restored",
-            keep_tokens: self.keep_tokens,
-            reset_tls: self.reset_tls,
-        };
+        let options = self.options();
         let failed = |error| CliError::failed(format!("cannot restore: {error}"), "");
         let stage = || Staging::create(&*environment.disk, &self.from, &self.data);
         Staging::require_empty(&self.data)?;
+        if source::is_continuous(&self.from) {
+            return point_in_time::run(&self, options, &environment).await;
+        }
+        if self.target.target() != Target::Latest || self.bucket.cluster_id.is_some() || self.bucket.epoch.is_some() {
+            let what = format!(
+                "{} is not a continuous backup, so it has only one state",
+                self.from.display()
+            );
+            return Err(CliError::usage(what, "Omit the flags that select a state.").into());
+        }
         // A node's settings are known only after a temporary copy of it has applied its log.
         let (staging, from) = if survivor::is_data_directory(&self.from) {
             let staging = stage()?;
@@ -81,18 +101,42 @@ impl Arguments {
         let restored = node::restore(&environment, backend, &from, &self.data, options).await;
         let restored = restored.map_err(failed)?;
         drop(staging);
+        self.finish(
+            &environment,
+            &restored,
+            &old,
+            (security_warnings, json!({}), String::new()),
+        )
+    }
+
+    fn options(&self) -> RestoreOptions<'static> {
+        RestoreOptions {
+            name: "restored",
+            keep_tokens: self.keep_tokens,
+            reset_tls: self.reset_tls,
+        }
+    }
+
+    /// Makes the new directory durable, and prints the result. `details` and `note` extend its JSON and text forms.
+    fn finish(
+        &self,
+        environment: &Environment,
+        restored: &Restored,
+        old: &Catalog,
+        (security_warnings, details, note): (Vec<String>, Value, String),
+    ) -> anyhow::Result<()> {
         store::durable::sync_ancestors(&*environment.disk, &self.data)
             .with_context(|| format!("cannot sync the path to {}", self.data.display()))?;
         output::progress(warnings::lost_entries(restored.index.0));
         if let Some(warning) = warnings::reused_ids(restored.level) {
             output::progress(warning);
         }
-        if let Some(notice) = security::inherited_tls(&old, options) {
+        if let Some(notice) = security::inherited_tls(old, self.options()) {
             output::progress(notice);
         }
         let [cluster, from] = [restored.cluster, restored.from].map(|id| format!("{:016x}", id.0));
         if self.json {
-            return output::json(&json!({
+            let mut result = json!({
                 "cluster": cluster,
                 "from": from,
                 "index": restored.index.0,
@@ -100,11 +144,15 @@ impl Arguments {
                 "rows": restored.rows,
                 "data": self.data,
                 "security_warnings": security_warnings,
-            }));
+            });
+            for (name, value) in details.as_object().into_iter().flatten() {
+                result[name] = value.clone();
+            }
+            return output::json(&result);
         }
         output::line(format!(
             "restored {} rows as of entry {} of cluster {from}, digest {}\nthe new cluster is {cluster}: seachange serve \
-             --data {}",
+             --data {}{note}",
             output::grouped(restored.rows),
             output::grouped(restored.index.0),
             restored.digest,

@@ -1,4 +1,4 @@
-//! `seachange backup`: backs up a running cluster as of one log index.
+//! `seachange backup --to`: backs up a running cluster as of one log index.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,64 +11,45 @@ use store::{durable, streams};
 
 use crate::cli::connection::{ClusterFlags, Probe};
 use crate::cli::exit::CliError;
-use crate::cli::home;
 use crate::cli::output::{self, Progress};
-
-/// Flags of `backup`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-\
-Example:
-  seachange backup --to ./backup
-
-The backup includes every command that was acknowledged before it began. Use seachange restore to create a new cluster from it.")]
-pub struct Arguments {
-    /// Directory for the backup; it must be new or empty
-    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
-    pub to: PathBuf,
-    #[command(flatten)]
-    pub cluster: ClusterFlags,
-}
 
 /// The timeout for creating the snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(3600);
 
-impl Arguments {
-    /// Copies a snapshot from a node and verifies it.
-    ///
-    /// # Errors
-    /// Fails if the directory is not empty, the cluster provides no snapshot, the copy is corrupt, or a disk operation
-    /// fails.
-    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let Backup { snapshot, rows } = take(&self.to, &self.cluster, &environment).await?;
-        let status = self.cluster.admin(&environment)?.status().await?;
-        if !status.served_at.is_empty() {
-            output::progress(format!(
-                "Another cluster has taken over from this one, and serves at {}: this backup contains only the \
+/// Copies a snapshot from a node and verifies it.
+///
+/// # Errors
+/// Fails if the directory is not empty, the cluster provides no snapshot, the copy is corrupt, or a disk operation
+/// fails.
+pub(super) async fn run(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let Backup { snapshot, rows } = take(to, cluster, environment).await?;
+    let status = cluster.admin(environment)?.status().await?;
+    if !status.served_at.is_empty() {
+        output::progress(format!(
+            "Another cluster has taken over from this one, and serves at {}: this backup contains only the \
                      writes that have been replicated back from it.",
-                status.served_at.join(", ")
-            ));
-        }
-        let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();
-        if self.cluster.json {
-            return output::json(&serde_json::json!({
-                "cluster": snapshot.cluster,
-                "index": snapshot.index,
-                "digest": snapshot.digest,
-                "rows": rows,
-                "bytes": total,
-                "to": self.to,
-            }));
-        }
-        output::line(format!(
-            "backed up {} rows, {} bytes, as of entry {} of cluster {}, digest {}",
-            output::grouped(rows),
-            output::grouped(total),
-            output::grouped(snapshot.index),
-            snapshot.cluster,
-            snapshot.digest
-        ))
+            status.served_at.join(", ")
+        ));
     }
+    let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();
+    if cluster.json {
+        return output::json(&serde_json::json!({
+            "cluster": snapshot.cluster,
+            "index": snapshot.index,
+            "digest": snapshot.digest,
+            "rows": rows,
+            "bytes": total,
+            "to": to,
+        }));
+    }
+    output::line(format!(
+        "backed up {} rows, {} bytes, as of entry {} of cluster {}, digest {}",
+        output::grouped(rows),
+        output::grouped(total),
+        output::grouped(snapshot.index),
+        snapshot.cluster,
+        snapshot.digest
+    ))
 }
 
 /// A completed backup.
@@ -80,7 +61,7 @@ struct Backup {
 /// Creates a backup of a cluster.
 ///
 /// # Errors
-/// See [`Arguments::run`].
+/// See [`run`].
 async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Backup> {
     let disk = &*environment.disk;
     if disk.exists(to)? && !disk.list(to)?.is_empty() {
@@ -161,7 +142,7 @@ fn local_path(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Reads and verifies all copied files, and returns the number of rows.
-fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
+pub(super) fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
     let reader = Reader::open(disk, &to.join(SNAPSHOT_FILE))?;
     let header = reader.header().clone();
     let sums = reader.rows(|_, _, _| Ok::<(), store::snapshot::Error>(()))?;

@@ -10,8 +10,8 @@ use environment::{BoxFuture, Environment, Listener, Network, Stream};
 use machine::{Cluster, ReadError, Recover};
 
 use crate::cli::exit::CliError;
+use crate::commands::backup::take;
 use crate::commands::members::recover::backend;
-use crate::commands::storage::backup;
 use crate::server::assemble::{assemble, real_state};
 use crate::server::config::{Config, Flags};
 
@@ -95,7 +95,7 @@ async fn take_snapshot(environment: &Environment, node: &dyn Cluster, to: &Path)
     };
     for file in &snapshot.files {
         let read_chunk = async |at| Ok(node.snapshot_chunk(snapshot.index, file.name.clone(), at).await?);
-        backup::copy(&*environment.disk, to, &file.name, file.bytes, read_chunk).await?;
+        take::copy(&*environment.disk, to, &file.name, file.bytes, read_chunk).await?;
     }
     Ok(())
 }

@@ -39,10 +39,22 @@ impl Staging {
 
     /// Checks that `data` is new or empty, without writing anything.
     pub fn require_empty(data: &Path) -> Result<(), CliError> {
-        if fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some()) {
+        // The root of a new file system has this directory.
+        let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found";
+        if fs::read_dir(data).is_ok_and(|entries| entries.flatten().any(is_content)) {
             return Err(refused(data, "is not empty"));
         }
         Ok(())
+    }
+
+    /// Deletes what a failed restore wrote to the data directory, so that the restore can be repeated.
+    pub fn discard_data(&self) {
+        let Some(data) = self.path.parent() else { return };
+        for directory in ["state", "streams", "log"] {
+            // Anything that remains is reported by the next attempt.
+            let _ = fs::remove_dir_all(data.join(directory));
+        }
+        let _ = fs::remove_file(data.join(node::backup::PAUSE_FILE));
     }
 
     /// Returns the directory's path.

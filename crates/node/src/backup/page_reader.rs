@@ -1,0 +1,70 @@
+//! Reads pages in log order, and checks that they belong to one history.
+
+use std::collections::VecDeque;
+
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use machine::{Index, Term};
+use store::log::Record;
+
+use super::names::{History, PageName};
+use super::{Bucket, Error, Page};
+
+/// The number of pages that are downloaded concurrently.
+const READ_AHEAD: usize = 8;
+
+/// A reader of consecutive pages.
+pub struct PageReader {
+    pages: BoxStream<'static, Result<Page, Error>>,
+    /// The last entry that was returned, and its term.
+    position: (Index, Term),
+    /// The returned records that a later page may repeat. Invariant: they are consecutive, and end at `position`.
+    recent: VecDeque<Record>,
+}
+
+impl PageReader {
+    /// Starts to read `pages`, which are ordered by their first entry and continue the log after `start`.
+    #[must_use]
+    pub fn new(bucket: &Bucket, history: History, start: (Index, Term), pages: Vec<PageName>) -> PageReader {
+        let bucket = bucket.clone();
+        let download = move |name| {
+            let bucket = bucket.clone();
+            async move { bucket.page(history, name).await }
+        };
+        PageReader {
+            pages: futures::stream::iter(pages).map(download).buffered(READ_AHEAD).boxed(),
+            position: start,
+            recent: VecDeque::new(),
+        }
+    }
+
+    /// Returns the next page that has new records, without the records that were already returned.
+    ///
+    /// # Errors
+    /// A page cannot be read, or disagrees with an earlier one.
+    pub async fn next(&mut self) -> Result<Option<Page>, Error> {
+        while let Some(mut page) = self.pages.next().await.transpose()? {
+            let (index, term) = self.position;
+            while self.recent.front().is_some_and(|record| record.index < page.name.first) {
+                self.recent.pop_front();
+            }
+            let oldest = self.recent.front().map_or(index, |record| record.index);
+            let repeated = page.records.iter().skip_while(|record| record.index < oldest);
+            let differs = self.recent.iter().zip(repeated).any(|(ours, theirs)| ours != theirs);
+            if differs || (page.name.last >= index && page.name.term_at(index) != Some(term)) {
+                return Err(Error::Conflict(format!(
+                    "the page {} disagrees with the log before it, so two clusters with the same id wrote to this backup; \
+                     restore to an entry before {}",
+                    page.name, page.name.first
+                )));
+            }
+            if page.name.last > index {
+                page.records.retain(|record| record.index > index);
+                self.recent.extend(page.records.iter().cloned());
+                self.position = (page.name.last, page.name.term);
+                return Ok(Some(page));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,93 @@
+//! The entries that matter to a restore although they may follow its target: skip decisions and revocations.
+
+use std::collections::BTreeMap;
+
+use machine::{Body, Catalog, ChangeAccess, Index, SkipEntry};
+
+use super::Plan;
+use crate::backup::{Bucket, Error, History, entries};
+
+pub(super) struct LaterEntries {
+    history: History,
+    /// The entries, by epoch and index. Overlapping pages contain an entry more than once.
+    bodies: BTreeMap<(History, Index), Body>,
+}
+
+impl LaterEntries {
+    pub async fn read(bucket: &Bucket, plan: &Plan) -> Result<LaterEntries, Error> {
+        let mut bodies = BTreeMap::new();
+        for (history, name) in &plan.later {
+            let page = bucket.page(*history, *name).await?;
+            for record in page.records.iter().filter(|record| entries::affects_earlier(record)) {
+                bodies.extend(entries::control_body(record).map(|body| ((*history, record.index), body)));
+            }
+        }
+        let history = plan.history;
+        Ok(LaterEntries { history, bodies })
+    }
+
+    /// Returns the entries to skip, each with the index and contents of its first skip decision.
+    pub fn skips(&self) -> BTreeMap<Index, (Index, SkipEntry)> {
+        let mut skips = BTreeMap::new();
+        for ((history, index), body) in &self.bodies {
+            if let Body::SkipEntry(skip) = body
+                && *history == self.history
+                && skip.entry < *index
+            {
+                skips.entry(skip.entry).or_insert((*index, skip.clone()));
+            }
+        }
+        skips
+    }
+
+    /// Describes the revocations after the entry `last` that concern something that `catalog` still allows.
+    pub fn undone(&self, catalog: &Catalog, last: Index, keeps_tokens: bool) -> Vec<String> {
+        let later = self
+            .bodies
+            .iter()
+            .filter(|((of, index), _)| *of != self.history || *index > last);
+        let describe = |((_, index), body): (&(History, Index), &Body)| {
+            Some(format!("entry {index} {}", revocation(catalog, body, keeps_tokens)?))
+        };
+        later.filter_map(describe).collect()
+    }
+}
+
+fn revocation(catalog: &Catalog, body: &Body, keeps_tokens: bool) -> Option<String> {
+    let (access, security) = (&catalog.cluster.access, &catalog.cluster.security);
+    match body {
+        Body::ChangeAccess(ChangeAccess::RevokeToken { token }) => {
+            let principal = &access.tokens.get(token).filter(|_| keeps_tokens)?.principal;
+            Some(format!("revoked the token {token} of {principal}"))
+        }
+        Body::ChangeAccess(ChangeAccess::RemoveRole { role }) => access
+            .roles
+            .contains_key(role)
+            .then(|| format!("removed the role {role}")),
+        Body::ChangeAccess(ChangeAccess::SetRole { role, grants }) => {
+            (!access.roles.get(role)?.is_subset(grants)).then(|| format!("removed grants from the role {role}"))
+        }
+        Body::ChangeAccess(ChangeAccess::Take { from, role }) => {
+            let roles = access.assignments.get(from)?;
+            roles
+                .contains(role)
+                .then(|| format!("took the role {role} from {from}"))
+        }
+        Body::ChangeAccess(ChangeAccess::Disallow { to, grant }) => {
+            let grants = access.roles.get(&to.own_role())?;
+            grants.contains(grant).then(|| format!("removed a grant from {to}"))
+        }
+        Body::ChangeAccess(ChangeAccess::Require { credentials: true }) => {
+            (!access.required).then(|| "required credentials from all clients".to_owned())
+        }
+        Body::PlanSecurity(plan) => {
+            let after = &plan.security;
+            let untrusted = security.trusted.keys().filter(|it| !after.trusted.contains_key(it));
+            let distrusted = after.distrusted.difference(&security.distrusted).chain(untrusted);
+            let mut parts: Vec<String> = distrusted.map(|it| format!("distrusted the CA {it}")).collect();
+            parts.extend((after.tls_only && !security.tls_only).then(|| "required TLS".to_owned()));
+            (!parts.is_empty()).then(|| parts.join(", and "))
+        }
+        _ => None,
+    }
+}

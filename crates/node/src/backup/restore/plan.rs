@@ -1,0 +1,229 @@
+//! Selects the epoch, the snapshot and the pages that lead to the target of a restore.
+
+use machine::{Body, ChangeId, Index, TimeMs};
+
+use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
+
+/// The state to restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    /// The last entry that can be restored.
+    Latest,
+    /// The state after this entry.
+    Index(Index),
+    /// The last state whose log time is not after this time.
+    Time(TimeMs),
+    /// The state before the entry that planned this change.
+    BeforeChange(ChangeId),
+}
+
+/// The objects from which a state is restored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    pub history: History,
+    pub snapshot: SnapshotName,
+    /// The last entry to apply.
+    pub last: Index,
+    /// The last entry in the epoch's backup, which may follow a gap.
+    pub backup_end: Index,
+    /// The pages that continue from the snapshot, up to the first gap. They may extend past `last`.
+    pub(super) chain: Vec<PageName>,
+    /// The pages after the snapshot that affect earlier entries, in this epoch and in later ones.
+    pub(super) later: Vec<(History, PageName)>,
+}
+
+impl Plan {
+    /// Finds `target` in the epochs of one cluster. `epoch` restricts the search to the epoch of that name or number.
+    ///
+    /// # Errors
+    /// The backup does not contain the target, contains it in several epochs, or cannot be read.
+    pub async fn find(bucket: &Bucket, all: &[Inventory], epoch: Option<&str>, target: Target) -> Result<Plan, Error> {
+        let mut plan = Plan::from_names(all, epoch, target)?;
+        match target {
+            Target::Latest | Target::Index(_) => {}
+            Target::Time(time) => plan.last = plan.last_until(bucket, time).await?,
+            Target::BeforeChange(change) => plan.require_change(bucket, change).await?,
+        }
+        Ok(plan)
+    }
+
+    /// Like [`Plan::find`], but for a time it leaves `last` at the end of the chain.
+    fn from_names(all: &[Inventory], epoch: Option<&str>, target: Target) -> Result<Plan, Error> {
+        let named = all
+            .iter()
+            .filter(|it| epoch.is_none_or(|name| it.history.epoch.has_name(name)));
+        let mut candidates: Vec<_> = named.filter_map(|it| Some((it, start(it, target)?))).collect();
+        let Some((inventory, snapshot)) = candidates.pop() else {
+            return Err(not_found(all, "the backup does not contain the requested state"));
+        };
+        // An index can occur in two epochs. A time can only if the old members continued after the recovery.
+        let began = inventory.snapshots.first().map(|first| first.time).unwrap_or_default();
+        let is_rival = |(other, _): &(&Inventory, _)| match target {
+            Target::Index(_) | Target::BeforeChange(_) => true,
+            Target::Latest | Target::Time(_) => {
+                other.last_time() >= began || other.history.epoch.number == inventory.history.epoch.number
+            }
+        };
+        if candidates.iter().any(is_rival) {
+            let reason =
+                "the cluster was recovered, and several epochs contain the requested state; select one with --epoch";
+            return Err(not_found(all, reason));
+        }
+        let (history, chain) = (inventory.history, inventory.chain(snapshot.index));
+        let end = chain.iter().map(|page| page.last).fold(snapshot.index, Index::max);
+        let last = match target {
+            Target::Latest => end,
+            Target::Index(index) => index,
+            Target::BeforeChange(change) => Index(change.0 - 1),
+            Target::Time(time) if chain.iter().any(|page| page.time > time) => end,
+            Target::Time(_) => {
+                let reason = "the backup has no entry after the requested time, so it may lack entries before that time; \
+                              specify an earlier time, an index, or no target";
+                return Err(not_found(all, reason));
+            }
+        };
+        let later_epochs = all
+            .iter()
+            .filter(|it| it.history == history || it.history.epoch.number > history.epoch.number);
+        let pages = later_epochs.flat_map(|it| it.pages.iter().map(|page| (it.history, *page)));
+        let later = pages.filter(|(of, page)| page.affects_earlier && (*of != history || page.last > snapshot.index));
+        Ok(Plan {
+            history,
+            snapshot,
+            last,
+            backup_end: inventory.last_entry(),
+            chain,
+            later: later.collect(),
+        })
+    }
+
+    /// Continues the plan to the entry `last`, or as far as possible. It still ends at the first gap.
+    #[must_use]
+    pub fn continued_to(mut self, last: Option<Index>) -> Plan {
+        let end = self
+            .chain
+            .iter()
+            .map(|page| page.last)
+            .fold(self.snapshot.index, Index::max);
+        self.last = last.map_or(end, |last| last.min(end));
+        self
+    }
+
+    /// Starts to read the entries after the snapshot. The last page may extend past `last`.
+    pub(super) fn reader(&self, bucket: &Bucket, last: Index) -> PageReader {
+        let pages = self.chain.iter().filter(|page| page.first <= last).copied();
+        PageReader::new(
+            bucket,
+            self.history,
+            (self.snapshot.index, self.snapshot.term),
+            pages.collect(),
+        )
+    }
+
+    /// Returns the entry before the first one with a timestamp after `time`. Timestamps can decrease, and log time is
+    /// their running maximum.
+    async fn last_until(&self, bucket: &Bucket, time: TimeMs) -> Result<Index, Error> {
+        for name in self.chain.iter().filter(|page| page.time > time) {
+            let page = bucket.page(self.history, *name).await?;
+            let is_later = |record: &&store::log::Record| entries::timestamp(record) > Some(time);
+            if let Some(record) = page.records.iter().find(is_later) {
+                return Ok(Index(record.index.0 - 1).max(self.snapshot.index));
+            }
+        }
+        Ok(self.last)
+    }
+
+    async fn require_change(&self, bucket: &Bucket, change: ChangeId) -> Result<(), Error> {
+        let index = Index(change.0);
+        let mut body = None;
+        if let Some(name) = self.chain.iter().find(|page| (page.first..=page.last).contains(&index)) {
+            let page = bucket.page(self.history, *name).await?;
+            let record = page.records.iter().find(|record| record.index == index);
+            body = record.and_then(entries::control_body);
+        }
+        match body {
+            Some(
+                Body::PlanApplication(_)
+                | Body::PlanWithSafeguards(_)
+                | Body::PlanMembers(_)
+                | Body::PlanMigration(_)
+                | Body::PlanTakeover(_)
+                | Body::PlanSecurity(_)
+                | Body::RaiseLevel(_)
+                | Body::RaiseWithout(_),
+            ) => Ok(()),
+            Some(_) | None => Err(Error::Target(format!(
+                "entry {index} of the backup does not plan a change; check the id, or use --to-index"
+            ))),
+        }
+    }
+}
+
+/// Returns the newest snapshot from which `target` can be reached.
+fn start(inventory: &Inventory, target: Target) -> Option<SnapshotName> {
+    let mut snapshots = inventory.snapshots.iter().copied();
+    let index = match target {
+        Target::Latest => return snapshots.next_back(),
+        Target::Time(time) => return snapshots.rfind(|snapshot| snapshot.time <= time),
+        Target::Index(index) => index,
+        Target::BeforeChange(change) => Index(change.0.checked_sub(1)?),
+    };
+    let is_restorable = inventory.spans().iter().any(|it| (it.first..=it.last).contains(&index));
+    snapshots.rfind(|snapshot| is_restorable && snapshot.index <= index)
+}
+
+fn not_found(all: &[Inventory], reason: &str) -> Error {
+    Error::Target(format!("{reason}. {}", describe_spans(all)))
+}
+
+/// Returns a sentence that lists the restorable entries.
+#[must_use]
+pub fn describe_spans(all: &[Inventory]) -> String {
+    let of_epoch = |inventory: &Inventory| {
+        let epoch = inventory.history.epoch;
+        let spans = inventory.spans().into_iter();
+        spans.map(move |span| format!("{} to {} in epoch {epoch}", span.first, span.last))
+    };
+    let spans: Vec<String> = all.iter().flat_map(of_epoch).collect();
+    if spans.is_empty() {
+        return "The backup has no complete snapshot, so nothing can be restored".to_owned();
+    }
+    format!("The restorable entries are {}", spans.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::inventory::tests::inventory;
+
+    /// Returns the epoch, the snapshot and the last entry, or `None` if the target is refused.
+    fn plan(all: &[Inventory], epoch: Option<&str>, target: Target) -> Option<(u64, u64, u64)> {
+        let plan = Plan::from_names(all, epoch, target).ok()?;
+        Some((plan.history.epoch.number, plan.snapshot.index.0, plan.last.0))
+    }
+
+    #[test]
+    fn restore_never_crosses_a_gap() {
+        let all = [inventory("1", &[5, 15, 35], &[(3, 12), (13, 20), (31, 40), (50, 60)])];
+        let at = |index| plan(&all, None, Target::Index(Index(index)));
+        assert_eq!([5, 14, 20].map(at), [(1, 5, 5), (1, 5, 14), (1, 15, 20)].map(Some));
+        assert_eq!([4, 21, 34, 41, 55].map(at), [None; 5]);
+        assert_eq!(plan(&all, None, Target::Latest), Some((1, 35, 40)));
+        assert_eq!(plan(&all, None, Target::Time(TimeMs(250))), None);
+        assert_eq!(plan(&all, None, Target::BeforeChange(ChangeId(0))), None);
+    }
+
+    #[test]
+    fn target_on_two_branches_needs_an_epoch() {
+        let recovered = inventory("2-0000abcd", &[25], &[(25, 40)]);
+        let stopped = [inventory("1", &[5], &[(3, 20)]), recovered.clone()];
+        assert_eq!(plan(&stopped, None, Target::Latest), Some((2, 25, 40)));
+        assert_eq!(plan(&stopped, None, Target::Time(TimeMs(100))), Some((1, 5, 20)));
+        let continued = [inventory("1", &[5], &[(3, 30)]), recovered];
+        for target in [Target::Latest, Target::Index(Index(28)), Target::Time(TimeMs(280))] {
+            assert_eq!(plan(&continued, None, target), None);
+            assert_eq!(plan(&continued, Some("1"), target).unwrap().0, 1);
+            assert_eq!(plan(&continued, Some("2"), target).unwrap().0, 2);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! `seachange backup verify`: reads a whole backup, and checks it.
+
+use std::path::PathBuf;
+
+use environment::Environment;
+use node::backup::restore::{describe_spans, verify};
+use node::backup::{Bucket, Inventory};
+use serde_json::json;
+
+use super::source::{self, BucketFlags};
+use super::take;
+use crate::cli::exit::CliError;
+use crate::cli::interrupt::unless_interrupted;
+use crate::cli::{home, output};
+
+/// Flags of `backup verify`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange backup verify --from s3://backups/ledger
+
+The command downloads every object, and needs temporary space (TMPDIR) for one snapshot. It does not apply the log; use
+seachange replay --from for that. The exit code is 1 if an object is missing or damaged, or if the log has a gap.")]
+pub struct Arguments {
+    /// URL or directory of the backup
+    #[arg(long, value_name = "URL", value_parser = home::path())]
+    pub from: PathBuf,
+    /// Print JSON, one object per line
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub bucket: BucketFlags,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        if source::is_directory_backup(&self.from) {
+            let rows = take::check(&*environment.disk, &self.from)?;
+            let text = format!("the backup is intact, and has {} rows", output::grouped(rows));
+            return output::json_or_line(self.json, &json!({"rows": rows, "problems": []}), text);
+        }
+        let (bucket, clusters) = self.bucket.open(&self.from, environment).await?;
+        let selected: Vec<_> = clusters.iter().flatten().filter(|it| self.bucket.selects(it)).collect();
+        if selected.is_empty() {
+            let remedy = "List the epochs with `seachange backup list`.";
+            return Err(CliError::failed("the backup has no such epoch", remedy)
+                .with_code("not_in_backup")
+                .into());
+        }
+        let mut problems = 0;
+        for inventory in selected {
+            problems += unless_interrupted(self.verify_epoch(&bucket, inventory)).await?;
+        }
+        if problems > 0 {
+            let what = format!("the backup failed verification, with {problems} problem(s)");
+            let remedy = "A restore that needs none of these objects still works.";
+            return Err(CliError::failed(what, remedy).with_code("backup_damaged").into());
+        }
+        Ok(())
+    }
+
+    /// Prints the result for one epoch, and returns the number of problems.
+    async fn verify_epoch(&self, bucket: &Bucket, inventory: &Inventory) -> anyhow::Result<usize> {
+        let scratch = tempfile::tempdir()?;
+        let mut verified = verify(bucket, inventory, scratch.path())
+            .await
+            .map_err(source::explain)?;
+        verified.problems.extend(gaps(inventory));
+        let (cluster, epoch) = (inventory.history.cluster.name(), inventory.history.epoch.to_string());
+        let mut lines = vec![format!(
+            "cluster {cluster}, epoch {epoch}: {} snapshots, {} stream segments and {} entries are intact. {}.",
+            verified.snapshots,
+            verified.segments,
+            output::grouped(verified.entries),
+            describe_spans(std::slice::from_ref(inventory))
+        )];
+        lines.extend(verified.problems.iter().map(|problem| format!("  problem: {problem}")));
+        let value = json!({
+            "cluster": cluster,
+            "epoch": epoch,
+            "snapshots": verified.snapshots,
+            "segments": verified.segments,
+            "entries": verified.entries,
+            "problems": verified.problems,
+        });
+        output::json_or_line(self.json, &value, output::joined(&lines))?;
+        Ok(verified.problems.len())
+    }
+}
+
+/// Describes the entries after the first snapshot that cannot be restored.
+fn gaps(inventory: &Inventory) -> Vec<String> {
+    let spans = inventory.spans();
+    if spans.is_empty() {
+        return vec!["the epoch has no complete snapshot".to_owned()];
+    }
+    let ends = spans
+        .iter()
+        .skip(1)
+        .map(|next| next.first.0 - 1)
+        .chain([inventory.last_entry().0]);
+    let gaps = spans.iter().zip(ends).filter(|(span, end)| span.last.0 < *end);
+    gaps.map(|(span, end)| format!("entries {} to {end} cannot be restored", span.last.next()))
+        .collect()
+}
