@@ -21,7 +21,7 @@ use store::state::Backend;
 use crate::oracles::logged_errors;
 use crate::script::Script;
 use crate::world::{
-    Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, Rng, SimDisk, SimNetwork, World,
+    Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, Rng, SimBucket, SimDisk, SimNetwork, World,
 };
 
 /// The port on which every node serves clients.
@@ -30,6 +30,11 @@ pub const HTTP_PORT: u16 = 7070;
 pub const PEER_PORT: u16 = 7071;
 /// The port for Kafka clients, if the script has the Kafka workload.
 pub const KAFKA_PORT: u16 = 9092;
+
+/// The retention window of a simulated backup. It is short, so that objects expire during a run.
+pub const BACKUP_RETENTION: Duration = Duration::from_secs(20);
+/// An old page of another cluster, which the bucket holds from the start.
+pub const FOREIGN_OBJECT: &str = "00000000000000aa/1/log/00000000000000000002-1-1-0-0-0-0";
 
 /// The number of a node's machine. It starts at 1, and is part of the machine's address.
 pub type Number = u8;
@@ -129,6 +134,8 @@ pub struct Fleet {
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
+    /// The destination of the first cluster's backup, if it has one.
+    pub bucket: Option<SimBucket>,
     /// The native applications that every node links.
     pub native: Vec<NativeApplication>,
     /// The machines, ordered by number. Invariant: machine `n` is at index `n - 1`.
@@ -156,6 +163,11 @@ impl Fleet {
             rng,
             sizes,
             serves_kafka: false,
+            bucket: script.backup.then(|| {
+                let bucket = SimBucket::new(Rng::new(script.seed, "bucket"));
+                bucket.state().objects.insert(FOREIGN_OBJECT.to_owned(), Vec::new());
+                bucket
+            }),
             native: crate::workloads::native_applications(&script.workloads),
         })
     }
@@ -186,6 +198,7 @@ impl Fleet {
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
+        let bucket = self.bucket.clone();
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
@@ -198,9 +211,23 @@ impl Fleet {
         let (rng, clock) = (machine.rng.split(machine.incarnations), machine.clock.clone());
         let incarnation = Incarnation::start(&world, &network, Host(number), &machine.disk, clock, rng);
         let level_max = machine.level_max;
+        let backup = bucket
+            .filter(|_| machine.founder == FIRST)
+            .map(|bucket| node::backup::Options {
+                store: bucket.client(Host(number), &incarnation.environment),
+                destination: "sim://bucket".to_owned(),
+                is_encrypted: false,
+                retention: BACKUP_RETENTION,
+                snapshot_interval: Duration::from_secs(12),
+                snapshot_log_bytes_min: 32 << 10,
+            });
         let process = process(
             machine.config.clone(),
-            Binary { native, level_max },
+            Binary {
+                native,
+                level_max,
+                backup,
+            },
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),
             machine.stop.clone(),

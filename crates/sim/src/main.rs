@@ -144,6 +144,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
     let suite = match arguments.suite {
         Suite::General => "",
         Suite::Migration => " --suite migration",
+        Suite::Backup => " --suite backup",
     };
     let report_progress = |seed: u64, failure: &str| {
         println!("seed {seed}: {failure}\n  cargo run --release -p sim --{suite} --seed {seed}");

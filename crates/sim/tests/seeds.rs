@@ -43,6 +43,17 @@ fn migrated_state_equals_the_model() {
 }
 
 #[test]
+fn backups_restore_production_states() {
+    const BACKUP_SEEDS: [u64; 3] = [1, 2, 5];
+    let scripts = BACKUP_SEEDS.map(|seed| Suite::Backup.plan(seed));
+    for (seed, report) in BACKUP_SEEDS.into_iter().zip(run_all(&scripts).expect("runs")) {
+        if let Some(violation) = report.violation {
+            panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite backup --seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn same_seed_produces_identical_trace() {
     for seed in [2, 5] {
         let (one, other) = (run_isolated(&plan(seed), true), run_isolated(&plan(seed), true));

@@ -57,6 +57,12 @@ pub struct Observation {
 pub type Finding = (&'static str, String);
 
 impl Watch {
+    /// Returns the digest at an index, if a node was observed there.
+    #[must_use]
+    pub fn digest_at(&self, index: Index) -> Option<StateDigest> {
+        self.digests.get(&index).map(|(digest, _)| *digest)
+    }
+
     /// Returns whether a node's log, commit index or vote has changed since the last call. This is much cheaper than a
     /// full check, and most steps of Raft tasks, such as heartbeats, change none of them.
     pub fn has_raft_changed(&mut self, machine: &Machine) -> bool {

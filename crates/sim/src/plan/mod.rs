@@ -3,6 +3,7 @@
 //! Each seed enables only some kinds of fault, because too many at once mask each other ("Swarm testing", Groce et al.,
 //! 2012). The result is a self-contained script.
 
+mod backups;
 mod clocks;
 mod episodes;
 mod faults;
@@ -24,6 +25,8 @@ pub enum Suite {
     General,
     /// Migrations of every kind of state, compared with a model
     Migration,
+    /// The general plans for one cluster, with a continuous backup to a faulty bucket
+    Backup,
 }
 
 impl Suite {
@@ -33,6 +36,7 @@ impl Suite {
         match self {
             Suite::General => plan(seed),
             Suite::Migration => migrations::plan(seed),
+            Suite::Backup => backups::plan(seed),
         }
     }
 }
@@ -141,6 +145,7 @@ impl Plan {
             rest_ms,
             workloads: crate::workloads::draw(seed, second_nodes > 0),
             sizes,
+            backup: false,
             statements: statements.collect(),
         }
     }
@@ -313,7 +318,7 @@ mod tests {
     #[test]
     fn plan_is_deterministic_and_round_trips() {
         for seed in 1..200 {
-            for suite in [Suite::General, Suite::Migration] {
+            for suite in [Suite::General, Suite::Migration, Suite::Backup] {
                 let script = suite.plan(seed);
                 assert_eq!(script, suite.plan(seed));
                 let read: Script = script.to_string().parse().expect("a script");

@@ -56,6 +56,8 @@ impl Run {
     fn try_act(&mut self, action: &Action) -> Option<()> {
         match action {
             Action::After(delay, action) => self.schedule(*delay, action),
+            Action::Bucket(fault) => self.set_bucket_fault(*fault),
+            Action::CutBucket(who) => self.cut_bucket(self.resolve(*who)?),
             Action::Mark => self.mark(),
             Action::Burst {
                 clients,
@@ -320,6 +322,7 @@ impl Run {
     /// Clears all faults, and starts or resumes every node that was not removed.
     pub(super) fn heal(&mut self) {
         self.network.heal();
+        self.set_bucket_fault(crate::world::BucketFault::Sound);
         for number in self.numbers() {
             let Some(machine) = self.fleet.machine(number) else {
                 continue;

@@ -134,6 +134,7 @@ impl Run {
         let (start, events) = streams.into_values().next().unwrap_or_default();
         let all = self.with_trimmed_events(start, events)?;
         self.check_history(&all)?;
+        self.check_backup()?;
         self.check_replay()
     }
 

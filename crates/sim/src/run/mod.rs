@@ -1,6 +1,7 @@
 //! One run: executes a script in a new simulated world, checked by all oracles.
 
 mod actions;
+mod backup_check;
 mod checks;
 mod feed_check;
 mod final_checks;

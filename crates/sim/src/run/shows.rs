@@ -91,6 +91,7 @@ impl Run {
                     None => vec!["no response".to_owned()],
                 }
             }
+            Topic::Backup => self.show_backup()?,
             Topic::Verdict => {
                 self.settle_and_check()?;
                 vec!["all checks passed".to_owned()]

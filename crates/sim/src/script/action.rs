@@ -201,6 +201,10 @@ pub enum Action {
         /// The largest value that is written.
         value_bytes_max: u64,
     },
+    /// Sets the behavior of the bucket. `Sound` also ends every cut.
+    Bucket(crate::world::BucketFault),
+    /// Makes the bucket unreachable from one node.
+    CutBucket(NodeSelector),
     /// Records the current leader and the other nodes for [`NodeSelector::Marked`].
     Mark,
     /// Performs an action once, immediately after the next occurrence of the event.
@@ -349,6 +353,8 @@ impl Action {
             Action::RecoverWithout(nodes) => list(out, "recover without", nodes),
             Action::RecoverFounder => out.write_str("recover-founder"),
             Action::OpenSessions => out.write_str("open-sessions"),
+            Action::Bucket(fault) => write!(out, "bucket {}", fault.name()),
+            Action::CutBucket(who) => write!(out, "bucket cut {who}"),
             Action::Heal => out.write_str("heal"),
             _ => unreachable!("{self:?} has no syntax"),
         }

@@ -52,6 +52,8 @@ pub struct Script {
     pub workloads: Vec<Workload>,
     /// The storage settings of the nodes.
     pub sizes: Sizes,
+    /// Whether the first cluster writes a continuous backup to a simulated bucket.
+    pub backup: bool,
     /// The statements, in execution order.
     pub statements: Vec<Statement>,
 }
@@ -129,6 +131,8 @@ pub enum Topic {
     Errors,
     /// The problems that `seachange status --check` reports.
     Status,
+    /// The restorable ranges of the continuous backup, once it has caught up and passed its checks.
+    Backup,
     /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
 }
@@ -145,6 +149,7 @@ impl Default for Script {
             rest_ms: 200,
             workloads: Vec::new(),
             sizes: Sizes::default(),
+            backup: false,
             statements: Vec::new(),
         }
     }

@@ -4,7 +4,7 @@ use client::wire::Stage;
 
 use super::{Action, Area, Condition, Event, NodeSelector, Port, Script, Statement, Topic};
 use crate::workloads::{MigrationStep, Workload};
-use crate::world::{FileKind, Nanos, SECOND};
+use crate::world::{BucketFault, FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,6 +64,7 @@ impl Script {
             ["log-keep-entries", value] => self.sizes.log_keep_entries = number(value)?,
             ["replay-keep-bytes", value] => self.sizes.replay_keep_bytes = number(value)?,
             ["scan-seconds", value] => self.sizes.scan_seconds = number(value)?,
+            ["backup"] => self.backup = true,
             [..] => return Err("unknown setting".to_owned()),
         }
         Ok(())
@@ -94,6 +95,13 @@ impl Script {
         self.statements.push(statement);
         Ok(())
     }
+}
+
+fn bucket_fault(word: &str) -> ParseResult<BucketFault> {
+    let found = BucketFault::ALL.into_iter().find(|(_, name)| *name == word);
+    found
+        .map(|(fault, _)| fault)
+        .ok_or_else(|| format!("unknown state of the bucket {word:?}"))
 }
 
 fn workload(word: &str) -> ParseResult<Workload> {
@@ -194,6 +202,8 @@ fn action(words: &[&str]) -> ParseResult<Action> {
         ["compile-time", node, ms] => Action::CompileTime(node_selector(node)?, number(ms)?),
         ["join"] => Action::Join,
         ["follow"] => Action::JoinAsLearner,
+        ["bucket", "cut", node] => Action::CutBucket(node_selector(node)?),
+        ["bucket", fault] => Action::Bucket(bucket_fault(fault)?),
         ["heal"] => Action::Heal,
         ref rest => return network_action(rest).or_else(|_| operator_action(rest)),
     };
@@ -305,6 +315,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["levels"] => Topic::Levels,
         ["errors"] => Topic::Errors,
         ["status"] => Topic::Status,
+        ["backup"] => Topic::Backup,
         ["verdict"] => Topic::Verdict,
         [..] => return Err("unknown topic for show".to_owned()),
     };

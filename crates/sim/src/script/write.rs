@@ -47,6 +47,7 @@ impl fmt::Display for Topic {
             Topic::Levels => out.write_str("levels"),
             Topic::Errors => out.write_str("errors"),
             Topic::Status => out.write_str("status"),
+            Topic::Backup => out.write_str("backup"),
             Topic::Verdict => out.write_str("verdict"),
         }
     }
@@ -90,7 +91,11 @@ impl fmt::Display for Script {
         writeln!(out, "snapshot-log-bytes {}", sizes.snapshot_log_bytes)?;
         writeln!(out, "log-keep-entries {}", sizes.log_keep_entries)?;
         writeln!(out, "replay-keep-bytes {}", sizes.replay_keep_bytes)?;
-        writeln!(out, "scan-seconds {}\n---", sizes.scan_seconds)?;
+        writeln!(out, "scan-seconds {}", sizes.scan_seconds)?;
+        if self.backup {
+            writeln!(out, "backup")?;
+        }
+        writeln!(out, "---")?;
         for statement in &self.statements {
             writeln!(out, "{statement}")?;
         }

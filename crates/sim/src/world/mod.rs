@@ -6,6 +6,7 @@
 //! their syncs instead, so that a crash can interrupt a sync.
 
 mod backend;
+mod bucket;
 mod clock;
 mod compiler;
 mod disk;
@@ -26,6 +27,7 @@ use environment::{BoxFuture, Environment, enter};
 use parking_lot::Mutex;
 
 pub use backend::JournalBackend;
+pub use bucket::{BucketFault, SimBucket};
 pub use clock::NodeClock;
 pub use compiler::with_compile_time;
 pub use disk::{DiskFault, Durable, FileKind, SimDisk};

@@ -1,0 +1,163 @@
+//! Checks that the continuous backup catches up, is intact, covers its retention window, and restores the states that
+//! the cluster had.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use environment::Environment;
+use host::Registry;
+use machine::{ClusterId, Index, StateDigest, TimeMs};
+use node::RestoreOptions;
+use node::backup::restore::{Plan, Request, Target, restore, verify};
+use node::backup::{Bucket, Error, Inventory};
+use store::state::Backend;
+
+use super::final_checks::SETTLE_MAX;
+use super::{OPERATOR, Run};
+use crate::fleet::{BACKUP_RETENTION, FIRST, FOREIGN_OBJECT};
+use crate::oracles::watch::Finding;
+use crate::world::{BucketFault, Host, JournalBackend, SimBucket};
+
+const INTACT: &str = "the backup is intact";
+const RESTORES: &str = "restore equals production";
+
+/// The contents of the bucket, and the digests that restores from it produced.
+struct Examined {
+    epochs: Vec<Inventory>,
+    problems: Vec<String>,
+    restored: Vec<(Index, StateDigest)>,
+}
+
+impl Run {
+    pub(super) fn set_bucket_fault(&mut self, fault: BucketFault) -> Option<()> {
+        let mut state = self.fleet.bucket.as_ref()?.state();
+        state.fault = fault;
+        if fault == BucketFault::Sound {
+            state.cut.clear();
+        }
+        Some(())
+    }
+
+    pub(super) fn cut_bucket(&mut self, number: crate::fleet::Number) -> Option<()> {
+        self.fleet.bucket.as_ref()?.state().cut.push(Host(number));
+        Some(())
+    }
+
+    /// Returns the lines of `show backup`. It first waits until the backup has the entries that are committed now.
+    pub(super) fn show_backup(&mut self) -> Result<Vec<String>, Finding> {
+        let Some(bucket) = self.fleet.bucket.clone() else {
+            return Ok(Vec::new());
+        };
+        let epochs = self.examine(&bucket)?.epochs;
+        let describe = |it: &Inventory| format!("epoch {}: {} ranges", it.history.epoch.number, it.spans().len());
+        let has_expired = bucket.state().deleted.iter().any(|key| key.ends_with(".done"));
+        let expired = has_expired.then(|| "snapshots have expired".to_owned());
+        Ok(epochs.iter().map(describe).chain(expired).collect())
+    }
+
+    pub(super) fn check_backup(&mut self) -> Result<(), Finding> {
+        self.show_backup().map(drop)
+    }
+
+    fn examine(&mut self, simulated: &SimBucket) -> Result<Examined, Finding> {
+        let committed = self.committed(FIRST);
+        let caught_up = |run: &Run| {
+            let mut clusters = run.fleet.of_cluster(FIRST).filter_map(|machine| machine.cluster());
+            clusters.find_map(|cluster| {
+                let (index, time) = cluster.backup()?.restorable?;
+                (index >= committed).then(|| (cluster.status().cluster, time))
+            })
+        };
+        self.until(SETTLE_MAX, |run| caught_up(run).is_some())?;
+        let stalled = || format!("entry {committed} was not backed up: {}", self.describe_nodes());
+        let (cluster, time) = caught_up(self).ok_or_else(|| ("the backup catches up", stalled()))?;
+        // The nodes keep running, so a copy is examined.
+        let copy = SimBucket::new(crate::world::Rng::new(1, "examined bucket"));
+        copy.state().objects.clone_from(&simulated.state().objects);
+        let environment = self.operator_process.environment.clone();
+        let bucket = Bucket::new(&environment, copy.client(OPERATOR, &environment));
+        let registry = Registry::new(self.fleet.native.clone());
+        let scratch = PathBuf::from(format!("/examined-{}", self.world.now()));
+        let examining = read_all(environment, bucket, cluster, registry, scratch);
+        let examined = self.run_as_operator(10 * SETTLE_MAX, examining)?;
+        let examined = examined.ok_or((RESTORES, "the restore did not end".to_owned()))?;
+        let examined = examined.map_err(|error| (RESTORES, error.to_string()))?;
+        if let Some(problem) = examined.problems.first() {
+            return Err((INTACT, problem.clone()));
+        }
+        for (index, digest) in &examined.restored {
+            let expected = self.watches.get(&FIRST).and_then(|watch| watch.digest_at(*index));
+            if expected.is_some_and(|expected| expected != *digest) {
+                return Err((RESTORES, format!("a restore to entry {index} has the digest {digest}")));
+            }
+        }
+        check_retention(simulated, &examined.epochs, time)?;
+        Ok(examined)
+    }
+}
+
+fn check_retention(bucket: &SimBucket, epochs: &[Inventory], now: TimeMs) -> Result<(), Finding> {
+    let state = bucket.state();
+    if let Some(key) = &state.deleted_early {
+        return Err((INTACT, format!("{key} was deleted before its manifest")));
+    }
+    if !state.objects.contains_key(FOREIGN_OBJECT) {
+        return Err((
+            "retention deletes only its own objects",
+            format!("{FOREIGN_OBJECT} was deleted"),
+        ));
+    }
+    let now = epochs.iter().map(Inventory::last_time).fold(now, TimeMs::max);
+    // Log time can be slightly ahead of the last uploaded entry.
+    let window_start = now.0.saturating_sub(BACKUP_RETENTION.as_millis() as u64 / 2);
+    let oldest = epochs.last().and_then(|newest| newest.snapshots.first());
+    if !state.deleted.is_empty() && oldest.is_none_or(|oldest| oldest.time.0 > window_start) {
+        let what = format!("objects were deleted, but the oldest snapshot is {oldest:?} at log time {now}");
+        return Err(("the retention window is restorable", what));
+    }
+    Ok(())
+}
+
+/// Verifies every epoch, and restores the start, the middle and the end of the newest epoch's oldest and newest range.
+async fn read_all(
+    environment: Environment,
+    bucket: Bucket,
+    cluster: ClusterId,
+    registry: Registry,
+    scratch: PathBuf,
+) -> Result<Examined, Error> {
+    environment.disk.create_dir_all(&scratch)?;
+    let epochs = bucket.inventories(cluster).await?;
+    let mut problems = Vec::new();
+    for inventory in &epochs {
+        problems.extend(verify(&bucket, inventory, &scratch).await?.problems);
+    }
+    let newest = &epochs[epochs.len().saturating_sub(1)..];
+    let spans = newest.first().map(Inventory::spans).unwrap_or_default();
+    let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
+        return Err(Error::Target("the backup has no snapshot".to_owned()));
+    };
+    let backend =
+        |directory: &Path| Ok(Arc::new(JournalBackend::open(&environment.disk, directory)?) as Arc<dyn Backend>);
+    let mut restored = Vec::new();
+    for index in [first.first, Index(first.first.0.midpoint(first.last.0)), last.last] {
+        let request = Request {
+            plan: &Plan::find(&bucket, newest, None, Target::Index(index)).await?,
+            data: &scratch.join(restored.len().to_string()),
+            options: RestoreOptions {
+                name: "restored",
+                keep_tokens: true,
+                reset_tls: false,
+            },
+            registry: &registry,
+            ignores_digests: false,
+            on_progress: &drop,
+        };
+        restored.push((index, restore(&bucket, backend, request).await?.restored.digest));
+    }
+    Ok(Examined {
+        epochs,
+        problems,
+        restored,
+    })
+}
