@@ -195,6 +195,21 @@ groups:
           summary: "the disk of {{ $labels.instance }} is projected to fill within a day"
           runbook: "docs/runbooks/full-disk.md"
 
+      - alert: SeachangeBackupLagging
+        expr: min by (cluster) (seachange_backup_age_seconds * on (job, instance) group_left (cluster) seachange_node_info) > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the backup of cluster {{ $labels.cluster }} was last complete {{ $value | humanizeDuration }} ago"
+          runbook: "docs/runbooks/failing-backup.md"
+
+      - alert: SeachangeBackupGap
+        expr: increase(seachange_backup_gaps_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.instance }} purged entries before they were backed up"
+          runbook: "docs/runbooks/failing-backup.md#gaps"
+
       - alert: SeachangeFilesRunOut
         expr: process_open_fds{job="seachange"} / process_max_fds{job="seachange"} > 0.8
         for: 5m

@@ -27,6 +27,34 @@ tests:
               summary: "node a:1 cannot reach a leader that has a quorum"
               runbook: "docs/runbooks/lost-node.md"
 
+  - name: the backup lags on every node of one cluster, and on one node of another
+    interval: 15s
+    input_series:
+      - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
+      - {series: 'seachange_node_info{job="seachange", instance="b:1", cluster="bb"}', values: '1x40'}
+      - {series: 'seachange_node_info{job="seachange", instance="b:2", cluster="bb"}', values: '1x40'}
+      - {series: 'seachange_backup_age_seconds{job="seachange", instance="a:1"}', values: '0+15x40'}
+      - {series: 'seachange_backup_age_seconds{job="seachange", instance="b:1"}', values: '0+15x40'}
+      - {series: 'seachange_backup_age_seconds{job="seachange", instance="b:2"}', values: '1x40'}
+      - {series: 'seachange_backup_gaps_total{job="seachange", instance="a:1"}', values: '0x16 1x24'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: SeachangeBackupLagging, exp_alerts: []}
+      - {eval_time: 3m, alertname: SeachangeBackupGap, exp_alerts: []}
+      - eval_time: 3m
+        alertname: SeachangeBackupLagging
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: aa}
+            exp_annotations:
+              summary: "the backup of cluster aa was last complete 3m 0s ago"
+              runbook: "docs/runbooks/failing-backup.md"
+      - eval_time: 6m
+        alertname: SeachangeBackupGap
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
+            exp_annotations:
+              summary: "node a:1 purged entries before they were backed up"
+              runbook: "docs/runbooks/failing-backup.md#gaps"
+
   - name: one node is isolated from a healthy cluster
     interval: 15s
     input_series:

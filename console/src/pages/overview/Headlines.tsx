@@ -34,6 +34,19 @@ export function Headlines({ report }: { report: Schemas["HealthReport"] }): Reac
       <Stat label="Committed index" detail={`${plural(overview.timer_backlog.due, "timer")} due`}>
         {formatCount(overview.committed)}
       </Stat>
+      {overview.backup && (
+        <Backup backup={overview.backup} isLate={findings.some(({ code }) => code === "backup_lagging")} />
+      )}
     </div>
+  );
+}
+
+function Backup({ backup, isLate }: { backup: Schemas["BackupStatus"]; isLate: boolean }): ReactNode {
+  const age = plural(Math.floor(backup.age_ms / 1000), "second");
+  const detail = backup.index == null ? `Waiting for ${age}` : `${age} ago`;
+  return (
+    <Stat label="Backed up to entry" tone={isLate ? "warning" : undefined} detail={detail}>
+      {backup.index == null ? "None" : formatCount(backup.index)}
+    </Stat>
   );
 }
