@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
+use environment::matches_host;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -19,6 +20,8 @@ pub(crate) const GROUP_URI: &str = "urn:seachange:group:";
 /// The group of every node certificate that Seachange issues. The peer port recognizes nodes by it, and other clusters
 /// can grant it a role.
 pub(crate) const NODES_GROUP: &str = "nodes";
+/// The prefix of a SPIFFE ID.
+pub(crate) const SPIFFE_SCHEME: &str = "spiffe://";
 
 /// The fields of a certificate that operators and nodes use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +33,8 @@ pub struct Certificate {
     pub groups: BTreeSet<String>,
     /// The host names and IP addresses for which the certificate is valid.
     pub hosts: Vec<String>,
+    /// The SPIFFE ID, if that is the certificate's only URI. It can identify a node, and does not affect `name`.
+    pub spiffe_id: Option<String>,
     /// The issuer's common name.
     pub issuer: String,
     /// The start of the validity period, in milliseconds since the Unix epoch.
@@ -68,6 +73,7 @@ impl Certificate {
             groups: organisations(parsed.subject())
                 .chain(names.clone().filter_map(group))
                 .collect(),
+            spiffe_id: spiffe_id(names.clone()),
             hosts: names.filter_map(host).collect(),
             issuer: common_name(parsed.issuer()),
             begins_ms: ms(validity.not_before.timestamp()),
@@ -89,6 +95,12 @@ impl Certificate {
         self.names().any(|known| known.eq_ignore_ascii_case(name))
     }
 
+    /// Returns whether one of the certificate's names is `host`, or is a wildcard that matches it.
+    #[must_use]
+    pub fn is_for_host(&self, host: &str) -> bool {
+        self.names().any(|name| matches_host(name, host))
+    }
+
     /// Returns whether the certificate belongs to the `nodes` group, which marks it as a node certificate.
     #[must_use]
     pub fn is_in_nodes_group(&self) -> bool {
@@ -104,6 +116,22 @@ fn other_name(name: &GeneralName<'_>) -> Option<String> {
         GeneralName::RFC822Name(name) => Some((*name).to_owned()),
         name => host(name),
     }
+}
+
+/// Returns the SPIFFE ID of an X.509-SVID, which must have exactly one URI.
+fn spiffe_id<'a, 'der: 'a>(names: impl Iterator<Item = &'a GeneralName<'der>>) -> Option<String> {
+    let mut uris = names.filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
+    let uri = uris.next().filter(|_| uris.next().is_none())?;
+    let (trust_domain, path) = uri.strip_prefix(SPIFFE_SCHEME)?.split_once('/')?;
+    // Dot segments and percent-encoding could make an ID match the pattern of an unrelated path.
+    let is_segment = |segment: &str| {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        !matches!(segment, "" | "." | "..") && segment.bytes().all(is_allowed)
+    };
+    (is_segment(trust_domain) && path.split('/').all(is_segment)).then(|| uri.to_owned())
 }
 
 fn group(name: &GeneralName<'_>) -> Option<String> {

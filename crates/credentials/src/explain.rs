@@ -9,6 +9,11 @@ use environment::Stream;
 use rustls::{AlertDescription, CertificateError, Error};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// The reason for rejecting an X.509 version 1 certificate, and the remedy.
+pub(crate) const VERSION_1: &str = "it is an X.509 version 1 certificate, but version 3 is required: issue it again with an \
+     extension, for example by giving `openssl x509 -req` an -extfile that contains \
+     extendedKeyUsage=clientAuth (for a node: serverAuth,clientAuth and a subjectAltName)";
+
 /// The role of the remote side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Remote {
@@ -89,6 +94,9 @@ fn describe_certificate_error(reason: &CertificateError) -> String {
             "it is self-signed or a CA certificate: use one that was issued by the cluster's certificate \
                  authority (seachange cert)"
                 .to_owned()
+        }
+        CertificateError::Other(reason) if reason.to_string().contains("UnsupportedCertVersion") => {
+            VERSION_1.to_owned()
         }
         other => other.to_string(),
     }

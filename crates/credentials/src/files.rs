@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 use crate::Certificate;
+use crate::explain::VERSION_1;
 
 /// The maximum size of a certificate or key file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// An error in the certificate, key or CA files.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -95,10 +97,9 @@ impl Files {
     pub(crate) fn open(&self, [authorities, certificate, key]: &[Vec<u8>; 3]) -> Result<Material, Error> {
         let trusted = self.authorities.as_deref().ok_or(Error::NoAuthority)?;
         let (chain, key) = match (&self.certificate, &self.key) {
-            (Some(certificate_path), Some(key_path)) => (
-                certificates(certificate_path, certificate)?,
-                Some(private_key(key_path, key)?),
-            ),
+            (Some(certificate_path), Some(key_path)) => {
+                (chain(certificate_path, certificate)?, Some(private_key(key_path, key)?))
+            }
             (None, None) => (Vec::new(), None),
             (Some(_), None) | (None, Some(_)) => return Err(Error::Half),
         };
@@ -128,6 +129,16 @@ pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
     } else {
         Ok(found)
     }
+}
+
+/// Parses a certificate that is presented in handshakes, followed by its intermediate certificates.
+pub(crate) fn chain(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let chain = certificates(path, bytes)?;
+    let own = chain.first().and_then(|der| X509Certificate::from_der(der).ok());
+    if own.is_some_and(|(_, own)| own.version() == X509Version::V1) {
+        return Err(Error::Unusable(format!("{}: {VERSION_1}", path.display())));
+    }
+    Ok(chain)
 }
 
 /// Parses CA certificates from PEM text, and returns them in DER.

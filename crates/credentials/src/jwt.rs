@@ -1,30 +1,26 @@
-//! Verifies JSON Web Tokens (RFC 7519) from an identity provider against a file with the provider's public keys.
+//! Verifies JSON Web Tokens (RFC 7519) from an identity provider against the provider's public keys.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use environment::{Clock, Environment, Instant};
-use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
-use parking_lot::Mutex;
+use environment::{Clock, Environment};
+use jsonwebtoken::{Header, Validation};
 use serde_json::{Map, Value};
 
 use crate::Error;
-use crate::files::read;
+use crate::jwt_keys::{KeySource, RemoteKeys};
 
-/// The minimum interval between checks of the key file for changes.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time by which the provider's clock may be ahead.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 /// The settings that determine which JWTs are accepted and how their claims are interpreted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtRules {
-    /// The key file: a JWK set, or public keys in PEM.
+    /// The URL of a JWK set, or a file with a JWK set or with public keys in PEM.
     pub keys: PathBuf,
     /// The required issuer (`iss`).
     pub issuer: String,
@@ -34,6 +30,15 @@ pub struct JwtRules {
     pub principal: String,
     /// The claim that lists the principal's groups.
     pub groups: String,
+}
+
+/// The optional settings of a JWT verifier.
+#[derive(Debug, Clone, Default)]
+pub struct JwtOptions {
+    /// The values of the claim `client_id` with which a JWT without an audience is accepted.
+    pub client_ids: Vec<String>,
+    /// The CAs that verify the URL of the keys. The default is the system's CAs.
+    pub keys_authorities: Option<PathBuf>,
 }
 
 /// The identity that a verified JWT establishes.
@@ -51,19 +56,8 @@ pub struct JwtHolder {
 pub struct Jwts {
     rules: JwtRules,
     clock: Arc<dyn Clock>,
-    state: Mutex<State>,
-}
-
-struct State {
-    last_checked: Instant,
-    bytes: Vec<u8>,
-    last_error: Option<Error>,
-    keys: Arc<Vec<Key>>,
-}
-
-struct Key {
-    id: Option<String>,
-    key: DecodingKey,
+    client_ids: Vec<String>,
+    source: KeySource,
 }
 
 impl std::fmt::Debug for Jwts {
@@ -81,19 +75,36 @@ impl Jwts {
     /// # Errors
     /// Fails if the file cannot be read or contains no usable key.
     pub fn open(environment: &Environment, rules: JwtRules) -> Result<Arc<Jwts>, Error> {
-        let bytes = read(&rules.keys)?;
-        let clock = environment.clock.clone();
-        let state = State {
-            last_checked: clock.now(),
-            keys: Arc::new(keys_in(&rules.keys, &bytes)?),
-            bytes,
-            last_error: None,
-        };
+        Jwts::open_with(environment, rules, JwtOptions::default())
+    }
+
+    /// Like [`Jwts::open`], with the optional settings. Keys at a URL are not loaded; see [`Jwts::remote_keys`].
+    ///
+    /// # Errors
+    /// Fails if the key file is unusable, or if the URL is invalid or insecure.
+    pub fn open_with(environment: &Environment, rules: JwtRules, options: JwtOptions) -> Result<Arc<Jwts>, Error> {
         Ok(Arc::new(Jwts {
+            source: KeySource::open(environment, &rules.keys, options.keys_authorities.as_deref())?,
+            client_ids: options.client_ids,
+            clock: environment.clock.clone(),
             rules,
-            clock,
-            state: Mutex::new(state),
         }))
+    }
+
+    /// Returns the keys that the caller must download, if they are configured as a URL.
+    #[must_use]
+    pub fn remote_keys(&self) -> Option<Arc<RemoteKeys>> {
+        match &self.source {
+            KeySource::Url(remote) => Some(remote.clone()),
+            KeySource::File(_) => None,
+        }
+    }
+
+    /// Returns whether `token` claims to come from the configured issuer, but none of the current keys can verify it.
+    #[must_use]
+    pub fn lacks_key_for(&self, token: &str) -> bool {
+        let is_unknown = |head| !self.source.keys().iter().any(|key| key.matches(&head));
+        decode_header(token).is_some_and(is_unknown) && claims_issuer(token, &self.rules.issuer)
     }
 
     /// Verifies a token at the current time, and returns its holder.
@@ -105,21 +116,18 @@ impl Jwts {
         let mut validation = Validation::new(head.alg);
         validation.set_issuer(&[&self.rules.issuer]);
         validation.set_audience(&[&self.rules.audience]);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        // The library checks `aud` only if it has a value. `check_audience` handles the other cases.
+        validation.set_required_spec_claims(&["exp", "iss"]);
         // Expiry is checked later, against the environment's clock.
         validation.validate_exp = false;
-        let keys = self.keys();
-        let candidates = keys.iter().filter(|key| {
-            let is_named = key.id.is_none() || head.kid.is_none() || key.id == head.kid;
-            is_named && key.key.family() == head.alg.family()
-        });
+        let keys = self.source.keys();
         let mut reason = format!(
             "{} contains no key for a JWT that is signed with {:?} by key {:?}",
             self.rules.keys.display(),
             head.alg,
             head.kid.as_deref().unwrap_or_default()
         );
-        for key in candidates {
+        for key in keys.iter().filter(|key| key.matches(&head)) {
             match jsonwebtoken::decode::<json::Object>(token, &key.key, &validation) {
                 Ok(read) => return self.holder(&read.claims.0),
                 Err(error) => reason = format!("the JWT is invalid: {error}"),
@@ -128,7 +136,22 @@ impl Jwts {
         Err(reason)
     }
 
+    /// Accepts a JWT without an audience only if it was issued to one of the configured clients.
+    fn check_audience(&self, claims: &Map<String, Value>) -> Result<(), String> {
+        let client = claims.get("client_id").and_then(Value::as_str);
+        match claims.get("aud") {
+            Some(Value::Null) => Err("the audience (aud) of the JWT is null".to_owned()),
+            Some(_) => Ok(()),
+            None if self.client_ids.iter().any(|id| Some(id.as_str()) == client) => Ok(()),
+            None => Err(format!(
+                "the JWT has no audience (aud), and its client_id {:?} is not listed in --jwt-client-id",
+                client.unwrap_or_default()
+            )),
+        }
+    }
+
     fn holder(&self, claims: &Map<String, Value>) -> Result<JwtHolder, String> {
+        self.check_audience(claims)?;
         let JwtRules { principal, groups, .. } = &self.rules;
         let name = claim(claims, principal).and_then(Value::as_str).unwrap_or_default();
         if name.is_empty() {
@@ -165,38 +188,16 @@ impl Jwts {
             expires_ms,
         })
     }
+}
 
-    /// Returns the current keys, reloading them if the file has changed. If the file is unusable, the previous keys
-    /// stay in use and the error is logged once.
-    fn keys(&self) -> Arc<Vec<Key>> {
-        let mut state = self.state.lock();
-        let now = self.clock.now();
-        if now - state.last_checked < RELOAD_INTERVAL {
-            return state.keys.clone();
-        }
-        state.last_checked = now;
-        let path = &self.rules.keys;
-        let read = read(path).and_then(|bytes| {
-            if bytes == state.bytes {
-                Ok(None)
-            } else {
-                keys_in(path, &bytes).map(|keys| Some((bytes, keys)))
-            }
-        });
-        match read {
-            Ok(Some((bytes, keys))) => {
-                tracing::info!(keys = keys.len(), "reloaded the JWT keys");
-                (state.bytes, state.keys, state.last_error) = (bytes, Arc::new(keys), None);
-            }
-            Ok(None) => state.last_error = None,
-            Err(error) if state.last_error.as_ref() == Some(&error) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot reload the JWT keys; continuing with the previous keys");
-                state.last_error = Some(error);
-            }
-        }
-        state.keys.clone()
-    }
+/// Returns whether the token's claims, which are not authenticated yet, name `issuer`.
+fn claims_issuer(token: &str, issuer: &str) -> bool {
+    let bytes = token
+        .split('.')
+        .nth(1)
+        .and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    let claims = bytes.and_then(|bytes| json::parse(bytes).ok());
+    claims.is_some_and(|claims| claims["iss"] == issuer)
 }
 
 /// Decodes the header, which is not authenticated yet. `jsonwebtoken` parses unknown header fields into a `Value`, so
@@ -225,69 +226,19 @@ fn is_unverified(claims: &Map<String, Value>, principal: &str, name: &str) -> bo
     is_denied(&format!("{principal}_verified")) || (is_email && is_email_denied)
 }
 
-/// Returns the claim with this name. If there is no such claim, dots in the name select nested objects, as in
-/// `realm_access.roles`.
+/// Returns the claim with this name. If there is no such claim, the name is a path into nested objects: a JSON Pointer
+/// (RFC 6901) such as `/kubernetes.io/namespace`, or names separated by dots, such as `realm_access.roles`.
 fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    dotted_claim(claims, name).or_else(|| {
+        let pointer = name.strip_prefix('/')?;
+        let (first, rest) = pointer.split_at(pointer.find('/').unwrap_or(pointer.len()));
+        claims.get(&first.replace("~1", "/").replace("~0", "~"))?.pointer(rest)
+    })
+}
+
+fn dotted_claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| {
         let (first, rest) = name.split_once('.')?;
-        claim(claims.get(first)?.as_object()?, rest)
+        dotted_claim(claims.get(first)?.as_object()?, rest)
     })
-}
-
-/// Parses the key file. Only public keys are accepted, because a shared secret would let any node issue tokens.
-fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
-    let text = String::from_utf8_lossy(bytes);
-    let text = text.trim();
-    let keys = if text.starts_with('{') { jwks(text) } else { pem(text) };
-    if !keys.is_empty() {
-        return Ok(keys);
-    }
-    let hint = if text.contains("PRIVATE KEY") {
-        "; this is a private key, which only the identity provider should have"
-    } else if text.contains("BEGIN CERTIFICATE") {
-        "; this is a certificate: extract its public key (openssl x509 -pubkey -noout)"
-    } else {
-        "; most providers publish their keys at the jwks_uri in /.well-known/openid-configuration"
-    };
-    Err(Error::Holds {
-        path: path.to_path_buf(),
-        what: "RSA, P-256, P-384 or Ed25519 public key for verifying JWTs",
-        hint,
-    })
-}
-
-/// Parses a JWK set or a single JWK. Keys of unsupported types are ignored.
-fn jwks(text: &str) -> Vec<Key> {
-    let Ok(Value::Object(mut object)) = json::parse(text) else {
-        return Vec::new();
-    };
-    let all = match object.remove("keys") {
-        Some(Value::Array(keys)) => keys,
-        _ => vec![Value::Object(object)],
-    };
-    let all = all
-        .into_iter()
-        .filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
-    let signing = all.filter(|key| key.common.public_key_use != Some(PublicKeyUse::Encryption));
-    let read = signing.filter_map(|jwk| {
-        let key = DecodingKey::from_jwk(&jwk).ok()?;
-        let id = jwk.common.key_id;
-        (key.family() != AlgorithmFamily::Hmac).then_some(Key { id, key })
-    });
-    read.collect()
-}
-
-fn pem(text: &str) -> Vec<Key> {
-    let blocks = text.split_inclusive("-----END PUBLIC KEY-----");
-    let keys = blocks.filter_map(|block| {
-        let block = &block[block.find("-----BEGIN PUBLIC KEY-----")?..];
-        let read = [
-            DecodingKey::from_rsa_pem,
-            DecodingKey::from_ec_pem,
-            DecodingKey::from_ed_pem,
-        ];
-        let key = read.into_iter().find_map(|read| read(block.as_bytes()).ok())?;
-        Some(Key { id: None, key })
-    });
-    keys.collect()
 }

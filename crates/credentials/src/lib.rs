@@ -8,10 +8,14 @@
 #![warn(missing_docs)]
 
 mod certificate;
+mod client_facing;
 mod distinguished_name;
 mod explain;
+mod external_network;
+mod external_url;
 mod files;
 mod jwt;
+mod jwt_keys;
 mod make;
 mod network;
 mod peer_names;
@@ -20,12 +24,18 @@ mod prefixed_stream;
 mod proof;
 mod recent_clients;
 pub mod scram;
+mod server_verifier;
 mod tls_reloader;
 mod token;
+mod token_file;
+mod watched;
 
 pub use certificate::{Certificate, EXPIRES_SOON_DAYS};
+pub use external_network::external_network;
+pub use external_url::ExternalUrl;
 pub use files::{Error, Files, Material, authorities_in, read_text};
-pub use jwt::{JwtHolder, JwtRules, Jwts};
+pub use jwt::{JwtHolder, JwtOptions, JwtRules, Jwts};
+pub use jwt_keys::RemoteKeys;
 pub use make::{Authority, Made, days_max};
 pub use network::{Plaintext, SecureNetwork};
 pub use peer_names::PeerNames;
@@ -33,6 +43,7 @@ pub use prefixed_stream::{PrefixedStream, TLS_FIRST_BYTE};
 pub use proof::Proof;
 pub use tls_reloader::{Accepted, Purpose, TlsReloader};
 pub use token::{ANY_CLUSTER, TokenText, hash};
+pub use token_file::TokenFile;
 
 // Aliases for the names that release 0.2.0 exported. cargo-semver-checks counts a hidden item as public API only if it
 // is also deprecated.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::peer_stream::PeerStream;
 use crate::tls_reloader::host_of;
-use crate::{Accepted, Purpose, TlsReloader};
+use crate::{Accepted, Purpose, TlsReloader, TokenFile};
 
 /// The time for which TLS is not attempted again with an address that did not support it.
 const PLAINTEXT_CACHE_TTL: Duration = Duration::from_secs(10);
@@ -29,12 +29,17 @@ pub enum Plaintext {
     Accepted,
 }
 
+enum Token {
+    Fixed(Arc<str>),
+    File(TokenFile),
+}
+
 /// A [`Network`] that adds TLS and a token to another network.
 pub struct SecureNetwork {
     inner: Arc<dyn Network>,
     tls: Option<Arc<TlsReloader>>,
     plaintext: Plaintext,
-    token: Option<Arc<str>>,
+    token: Option<Token>,
     clock: Arc<dyn Clock>,
     /// The addresses that did not support TLS, with the time at which that was observed.
     plaintext_addresses: Mutex<BTreeMap<String, Instant>>,
@@ -48,6 +53,26 @@ impl SecureNetwork {
         tls: Option<Arc<TlsReloader>>,
         plaintext: Plaintext,
         token: Option<Arc<str>>,
+    ) -> Environment {
+        SecureNetwork::wrap(environment, tls, plaintext, token.map(Token::Fixed))
+    }
+
+    /// Like [`SecureNetwork::around`], but each new connection uses the token that the file contains at that time.
+    #[must_use]
+    pub fn with_token_file(
+        environment: Environment,
+        tls: Option<Arc<TlsReloader>>,
+        plaintext: Plaintext,
+        token: TokenFile,
+    ) -> Environment {
+        SecureNetwork::wrap(environment, tls, plaintext, Some(Token::File(token)))
+    }
+
+    fn wrap(
+        environment: Environment,
+        tls: Option<Arc<TlsReloader>>,
+        plaintext: Plaintext,
+        token: Option<Token>,
     ) -> Environment {
         let network = SecureNetwork {
             inner: environment.network.clone(),
@@ -154,7 +179,7 @@ fn indicates_plaintext(error: &io::Error) -> bool {
     )
 }
 
-fn is_loopback(address: &str) -> bool {
+pub(crate) fn is_loopback(address: &str) -> bool {
     let host = host_of(address);
     let address: Option<IpAddr> = host.parse().ok();
     host.eq_ignore_ascii_case("localhost") || address.is_some_and(|address| address.to_canonical().is_loopback())
@@ -174,7 +199,7 @@ impl Network for SecureNetwork {
     }
 
     fn certificate_number(&self) -> u64 {
-        self.tls.as_ref().map_or(0, |tls| tls.generation())
+        self.tls.as_ref().map_or(0, |tls| tls.reloaded_generation())
     }
 
     fn secure(&self, security: &Security) {
@@ -191,6 +216,9 @@ impl Network for SecureNetwork {
     }
 
     fn token(&self) -> Option<Arc<str>> {
-        self.token.clone()
+        self.token.as_ref().map(|token| match token {
+            Token::Fixed(token) => token.clone(),
+            Token::File(file) => file.token(),
+        })
     }
 }

@@ -2,10 +2,10 @@
 //! certificates, and anyone who is accepted as a node can read and modify everything.
 
 use crate::Certificate;
-use crate::certificate::NODES_GROUP;
+use crate::certificate::{NODES_GROUP, SPIFFE_SCHEME};
 
 /// The name patterns of node certificates, each with at most one `*` wildcard. If there are no patterns, a node
-/// certificate is one in the group `nodes`.
+/// certificate is one in the group `nodes`. A pattern that begins with `spiffe://` is compared only with the SPIFFE ID.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerNames(Vec<String>);
 
@@ -13,7 +13,7 @@ impl PeerNames {
     /// Parses a comma-separated list of names.
     #[must_use]
     pub fn read(text: &str) -> PeerNames {
-        let names = text.split(',').map(|name| name.trim().to_ascii_lowercase());
+        let names = text.split(',').map(|name| name.trim().to_owned());
         PeerNames(names.filter(|name| !name.is_empty()).collect())
     }
 
@@ -23,7 +23,7 @@ impl PeerNames {
     /// Returns a human-readable reason if it does not.
     pub fn admit(&self, certificate: &Certificate) -> Result<(), String> {
         let name = &certificate.name;
-        let is_named = || certificate.names().any(|name| self.has(&name.to_ascii_lowercase()));
+        let is_named = || self.0.iter().any(|pattern| is_named_by(pattern, certificate));
         if !certificate.is_servers {
             Err(format!(
                 "the certificate of {name:?} is a client certificate: a node needs one that also allows server \
@@ -37,19 +37,30 @@ impl PeerNames {
             ))
         } else if !self.0.is_empty() && !is_named() {
             Err(format!(
-                "the certificate of {name:?} has none of the names in --peer-names ({}): add its name if it \
-                     belongs to a node",
+                "the certificate of {name:?} has none of the names in --peer-names ({}): if it belongs to a node, add \
+                 its name, or its SPIFFE ID, which must be its only URI",
                 self.0.join(",")
             ))
         } else {
             Ok(())
         }
     }
+}
 
-    fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|pattern| match pattern.split_once('*') {
-            Some((begins, ends)) => name.strip_prefix(begins).is_some_and(|rest| rest.ends_with(ends)),
-            None => pattern == name,
-        })
+fn is_named_by(pattern: &str, certificate: &Certificate) -> bool {
+    let lowercase = pattern.to_ascii_lowercase();
+    if lowercase.starts_with(SPIFFE_SCHEME) {
+        // The path of a SPIFFE ID is case-sensitive.
+        return certificate.spiffe_id.as_ref().is_some_and(|id| matches(pattern, id));
+    }
+    certificate
+        .names()
+        .any(|name| matches(&lowercase, &name.to_ascii_lowercase()))
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    match pattern.split_once('*') {
+        Some((begins, ends)) => name.strip_prefix(begins).is_some_and(|rest| rest.ends_with(ends)),
+        None => pattern == name,
     }
 }

@@ -4,8 +4,9 @@
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use environment::{Clock, Environment, Instant, Security, Stream};
@@ -19,9 +20,11 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::client_facing::ClientFacing;
 use crate::explain::{Explaining, Remote, explained};
 use crate::files::{Error, unusable};
 use crate::recent_clients::RecentClients;
+use crate::server_verifier::AnnouncingVerifier;
 use crate::{Certificate, Files, Material, PeerNames, PrefixedStream, Proof, TLS_FIRST_BYTE};
 
 /// The minimum interval between checks of the files for changes. The files are small, so a check is cheap.
@@ -66,6 +69,7 @@ pub struct TlsReloader {
     /// Incremented whenever the files are reloaded or the cluster's security settings change.
     generation: AtomicU64,
     recent_clients: RecentClients,
+    client_facing: OnceLock<ClientFacing>,
 }
 
 struct State {
@@ -133,7 +137,25 @@ impl TlsReloader {
             only_secured: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             recent_clients: RecentClients::default(),
+            client_facing: OnceLock::new(),
         }))
+    }
+
+    /// Adds a server certificate for clients. Callers that need the node's own certificate still get that one.
+    ///
+    /// # Errors
+    /// Fails if the files cannot be used for a server, or if such a certificate has already been added.
+    pub fn add_client_facing(&self, certificate: &Path, key: &Path) -> Result<(), Error> {
+        let added = self
+            .client_facing
+            .set(ClientFacing::open(&self.clock, certificate, key)?);
+        added.map_err(|_| unusable("a client-facing certificate is already configured"))
+    }
+
+    /// Returns the client-facing certificate, if one was added.
+    #[must_use]
+    pub fn client_facing(&self) -> Option<Certificate> {
+        self.client_facing.get().map(ClientFacing::certificate)
     }
 
     /// Returns the rule that identifies the certificates of nodes.
@@ -144,6 +166,12 @@ impl TlsReloader {
 
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Relaxed)
+    }
+
+    /// Reloads the files if a check is due, and returns the resulting generation.
+    pub(crate) fn reloaded_generation(&self) -> u64 {
+        self.configs();
+        self.generation()
     }
 
     /// Returns whether the cluster requires TLS.
@@ -259,7 +287,10 @@ impl TlsReloader {
         let generation = self.generation();
         let ready = self.configs();
         let config = match purpose {
-            Purpose::Clients => ready.clients.clone(),
+            Purpose::Clients => match self.client_facing.get() {
+                Some(client_facing) => ready.clients.as_ref().map(|config| client_facing.added_to(config)),
+                None => ready.clients.clone(),
+            },
             Purpose::Nodes => ready.nodes.clone(),
         };
         let config = config.ok_or_else(|| io::Error::other("no server certificate is configured"))?;
@@ -335,11 +366,7 @@ impl TlsReloader {
     /// # Errors
     /// Fails if the handshake does. The error has a human-readable explanation.
     pub async fn connect(&self, stream: Box<dyn Stream>, address: &str) -> io::Result<Box<dyn Stream>> {
-        let host = host_of(address);
-        let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            let reason = format!("{host:?} is not a valid host name for a certificate");
-            io::Error::new(io::ErrorKind::InvalidInput, reason)
-        })?;
+        let name = server_name(address)?;
         let connector = TlsConnector::from(self.configs().outgoing.clone());
         match connector.connect(name, stream).await {
             Ok(stream) => Ok(Box::new(Explaining(stream))),
@@ -413,7 +440,8 @@ impl TlsConfigs {
         let out = ClientConfig::builder_with_details(provider.clone(), time.clone())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
-            .with_root_certificates(roots.clone());
+            .dangerous()
+            .with_custom_certificate_verifier(AnnouncingVerifier::new(&roots, &provider)?);
         let (mut out, own, clients, nodes) = match &material.key {
             None => (out.with_no_client_auth(), None, None, None),
             Some(key) => {
@@ -449,7 +477,7 @@ fn trusted(material: &Material, security: &Security) -> Vec<CertificateDer<'stat
         .collect()
 }
 
-fn roots(authorities: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, Error> {
+pub(crate) fn roots(authorities: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         roots.add(authority.clone()).map_err(unusable)?;
@@ -496,6 +524,15 @@ fn server(
     Ok(Arc::new(config))
 }
 
+/// Returns the name for which the certificate of the server at `address` (`HOST:PORT`) must be valid.
+pub(crate) fn server_name(address: &str) -> io::Result<ServerName<'static>> {
+    let host = host_of(address);
+    ServerName::try_from(host.to_owned()).map_err(|_| {
+        let reason = format!("{host:?} is not a valid host name for a certificate");
+        io::Error::new(io::ErrorKind::InvalidInput, reason)
+    })
+}
+
 /// Returns the host of `HOST:PORT`, without the brackets of an IPv6 address.
 pub(crate) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -504,7 +541,7 @@ pub(crate) fn host_of(address: &str) -> &str {
 }
 
 /// Adapts the environment's clock to rustls's `TimeProvider`.
-struct Time(Arc<dyn Clock>);
+pub(crate) struct Time(pub Arc<dyn Clock>);
 
 impl fmt::Debug for Time {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use credentials::{Error, JwtRules, Jwts};
+use credentials::{Error, JwtOptions, JwtRules, Jwts};
 use environment::{Environment, real};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PublicKeyData};
@@ -59,6 +59,7 @@ fn claims() -> Value {
 struct Fixture {
     directory: tempfile::TempDir,
     clock: Arc<ManualClock>,
+    client_ids: Vec<String>,
 }
 
 impl Fixture {
@@ -66,6 +67,7 @@ impl Fixture {
         Fixture {
             directory: tempfile::tempdir().unwrap(),
             clock: Arc::default(),
+            client_ids: Vec::new(),
         }
     }
 
@@ -81,13 +83,25 @@ impl Fixture {
             ..real::environment()
         };
         let rules = JwtRules {
-            keys: path,
-            issuer: "https://id.example".into(),
-            audience: "seachange".into(),
             principal: principal.into(),
             groups: groups.into(),
+            ..rules(path)
         };
-        Jwts::open(&environment, rules)
+        let options = JwtOptions {
+            client_ids: self.client_ids.clone(),
+            ..JwtOptions::default()
+        };
+        Jwts::open_with(&environment, rules, options)
+    }
+}
+
+fn rules(keys: impl Into<std::path::PathBuf>) -> JwtRules {
+    JwtRules {
+        keys: keys.into(),
+        issuer: "https://id.example".into(),
+        audience: "seachange".into(),
+        principal: "sub".into(),
+        groups: "groups".into(),
     }
 }
 
@@ -242,4 +256,85 @@ async fn header_cannot_overflow_the_stack() {
     // The duplicate hides the first member from a check of the parsed header.
     let header = format!(r#"{{"alg":"ES256","x":{nested},"x":1}}"#);
     assert!(jwts.read(&format!("{}.e30.AA", base64url(header.as_bytes()))).is_err());
+}
+
+#[tokio::test]
+async fn pointer_selects_claims_with_dots() {
+    let (fixture, provider, mut claims) = (Fixture::new(), Provider::new("one"), claims());
+    claims["kubernetes.io"] = json!({"namespace": "shop"});
+    claims["kubernetes"] = json!({"io": {"namespace": "nested"}});
+    claims["https://id.example/a~b"] = json!({"my.app": ["escaped"]});
+    claims["https://id.example/roles"] = json!(["literal"]);
+    for (path, expected) in [
+        ("/kubernetes.io/namespace", &["shop"][..]),
+        ("kubernetes.io.namespace", &["nested"]),
+        ("/https:~1~1id.example~1a~0b/my.app", &["escaped"]),
+        ("https://id.example/roles", &["literal"]),
+        ("/groups", &["audit", "ops"]),
+        ("/kubernetes.io/none", &[]),
+        ("/", &[]),
+    ] {
+        let jwts = fixture.open_with(&provider.jwk().to_string(), "sub", path).unwrap();
+        let groups = jwts.read(&provider.sign(&claims)).unwrap().groups;
+        assert_eq!(Vec::from_iter(groups), expected, "{path}");
+    }
+    claims["user.info"] = json!({"email": "ada@id.example", "email_verified": false});
+    let jwts = fixture.open_with(&provider.jwk().to_string(), "/user.info/email", "groups");
+    assert!(
+        jwts.unwrap()
+            .read(&provider.sign(&claims))
+            .unwrap_err()
+            .contains("verified")
+    );
+}
+
+#[tokio::test]
+async fn client_id_replaces_only_a_missing_audience() {
+    let (mut fixture, provider) = (Fixture::new(), Provider::new("one"));
+    let without_setting = fixture.open(&provider.jwk().to_string()).unwrap();
+    fixture.client_ids = vec!["till".to_owned()];
+    let jwts = fixture.open(&provider.jwk().to_string()).unwrap();
+    let token = |more: &Value| {
+        let mut claims = claims().as_object().unwrap().clone();
+        claims.remove("aud");
+        claims.extend(more.as_object().unwrap().clone());
+        provider.sign(&claims.into())
+    };
+    for (more, is_accepted) in [
+        (json!({"client_id": "till"}), true),
+        (json!({"client_id": "other", "aud": "seachange"}), true),
+        (json!({"client_id": "other"}), false),
+        (json!({"client_id": ["till"]}), false),
+        (json!({}), false),
+        (json!({"client_id": "till", "aud": "other"}), false),
+        (json!({"client_id": "till", "aud": []}), false),
+        (json!({"client_id": "till", "aud": null}), false),
+        (json!({"client_id": "till", "aud": 7}), false),
+    ] {
+        assert_eq!(jwts.read(&token(&more)).is_ok(), is_accepted, "{more}");
+    }
+    assert!(without_setting.read(&token(&json!({"client_id": "till"}))).is_err());
+}
+
+/// Opening a verifier does not connect to the URL.
+#[tokio::test]
+async fn downloaded_keys_replace_earlier_ones() {
+    let environment = Environment {
+        clock: Arc::new(ManualClock::default()),
+        ..real::environment()
+    };
+    let error = Jwts::open(&environment, rules("http://id.example/keys")).unwrap_err();
+    assert!(error.to_string().contains("https://"), "{error}");
+    let jwts = Jwts::open(&environment, rules("http://127.0.0.1:1/keys")).unwrap();
+    let (remote, [first, second]) = (jwts.remote_keys().unwrap(), ["one", "two"].map(Provider::new));
+    let (token, mut foreign) = (first.sign(&claims()), claims());
+    foreign["iss"] = json!("https://proxy.example");
+    assert!(jwts.lacks_key_for(&token) && !jwts.lacks_key_for(&first.sign(&foreign)));
+    remote.replace(first.jwk().to_string().as_bytes()).unwrap();
+    for unusable in ["<html>".to_owned(), format!("{}{}", second.jwk(), " ".repeat(1 << 20))] {
+        assert!(remote.replace(unusable.as_bytes()).is_err());
+    }
+    assert!(jwts.read(&token).is_ok() && !jwts.lacks_key_for(&token));
+    remote.replace(second.jwk().to_string().as_bytes()).unwrap();
+    assert!(jwts.read(&token).is_err());
 }

@@ -15,14 +15,14 @@ use crate::manual_clock::{ManualClock, START_MS};
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// A directory of certificates, and a clock that both sides share.
-struct Fixture {
+pub struct Fixture {
     directory: tempfile::TempDir,
-    clock: Arc<ManualClock>,
+    pub clock: Arc<ManualClock>,
     environment: Environment,
 }
 
 impl Fixture {
-    fn new() -> Fixture {
+    pub fn new() -> Fixture {
         let clock = Arc::new(ManualClock::default());
         let environment = Environment {
             clock: clock.clone(),
@@ -37,30 +37,30 @@ impl Fixture {
         fixture
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub fn path(&self, file: &str) -> PathBuf {
         self.directory.path().join(file)
     }
 
-    fn write(&self, name: &str, created: Made) {
+    pub fn write(&self, name: &str, created: Made) {
         std::fs::write(self.path(&format!("{name}.crt")), created.certificate).unwrap();
         std::fs::write(self.path(&format!("{name}.key")), created.key).unwrap();
     }
 
-    fn authority(&self) -> Authority {
+    pub fn authority(&self) -> Authority {
         Authority::open(&self.path("ca.crt"), &self.path("ca.key"), self.clock.wall_ms()).unwrap()
     }
 
-    fn node(&self, name: &str, days: u32) {
+    pub fn node(&self, name: &str, days: u32) {
         let hosts = ["127.0.0.1".to_owned(), "::1".to_owned()];
         self.write(name, self.authority().node(name, &hosts, days).unwrap());
     }
 
-    fn open(&self, name: &str) -> Arc<TlsReloader> {
+    pub fn open(&self, name: &str) -> Arc<TlsReloader> {
         let files = Files::in_directory(self.directory.path(), name);
         TlsReloader::open(&self.environment, files).unwrap()
     }
 
-    fn anonymous(&self) -> Arc<TlsReloader> {
+    pub fn anonymous(&self) -> Arc<TlsReloader> {
         let files = Files {
             authorities: Some(self.path("ca.crt")),
             ..Files::default()
@@ -71,7 +71,7 @@ impl Fixture {
 
 /// Connects a client to a server at `address`, and echoes a message. Returns the client certificate that the server
 /// saw, or the errors of the client and the server.
-async fn connect(
+pub async fn connect(
     client: &TlsReloader,
     address: &str,
     server: &TlsReloader,
@@ -369,4 +369,14 @@ async fn non_node_certificate_blocks_tls_change() {
     fixture.write("a", fixture.authority().gateway("a", &[], 365).unwrap());
     fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert!(a.stands_against(&Security::default()).unwrap().contains("--peer-names"));
+}
+
+#[test]
+fn version_1_certificate_gets_a_remedy() {
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    std::fs::write(fixture.path("a.crt"), include_str!("version_1.crt")).unwrap();
+    let files = Files::in_directory(fixture.directory.path(), "a");
+    let error = TlsReloader::open(&fixture.environment, files).unwrap_err().to_string();
+    assert!(error.contains("a.crt") && error.contains("-extfile"), "{error}");
 }
