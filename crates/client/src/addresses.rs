@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use environment::Instant;
 
+use crate::connect_timeouts::ConnectTimeouts;
 use crate::limits;
 
 /// The known addresses of members, and the choice of which to try next. It performs no I/O, and takes the time as an
@@ -18,6 +20,7 @@ pub(crate) struct Addresses {
     last_used: Option<String>,
     /// The index at which the next round-robin search begins.
     cursor: usize,
+    connect_timeouts: ConnectTimeouts,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,7 @@ impl Addresses {
             failed: BTreeMap::new(),
             last_used: None,
             cursor: 0,
+            connect_timeouts: ConnectTimeouts::default(),
         }
     }
 
@@ -57,6 +61,17 @@ impl Addresses {
             }
         }
         self.failed.retain(|address, _| self.known.contains(address));
+        self.connect_timeouts.retain(&self.known);
+    }
+
+    /// Returns the timeout for the next attempt to connect to `address`, which is at most `deadline`.
+    pub(crate) fn connect_timeout(&self, address: &str, deadline: Duration) -> Duration {
+        self.connect_timeouts.timeout(address, &self.known, deadline)
+    }
+
+    /// Records the duration and result of an attempt to connect.
+    pub(crate) fn record_connect(&mut self, address: &str, took: Duration, is_connected: bool) {
+        self.connect_timeouts.record(address, took, is_connected);
     }
 
     /// Accepts a hint that `leader` is the leader, and returns whether it will be followed. The hint is ignored if that
@@ -125,8 +140,6 @@ impl Addresses {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn at(ms: u64) -> Instant {

@@ -18,7 +18,7 @@ pub const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 /// The maximum distance between the client's outstanding sequence numbers. It is half the cluster's session window, so
 /// that earlier attempts that are still in the network also fall within the window.
 pub const SEQUENCE_SPREAD_MAX: u64 = wire::limits::SESSION_WINDOW / 2;
-/// The timeout for establishing a connection, including the handshake.
+/// The initial timeout for establishing a connection, including the handshake, if there is another address to try.
 pub const CONNECT: Duration = Duration::from_secs(1);
 /// The time without any response after which a connection with requests in flight is considered dead. A node responds
 /// with `no_leader` much sooner.

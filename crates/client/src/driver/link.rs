@@ -135,18 +135,19 @@ impl Link {
     }
 }
 
-/// Connects and performs the handshake within [`limits::CONNECT`], and reports the result to the driver.
+/// Connects and performs the handshake within `limit`, and reports the result to the driver.
 pub(super) async fn run_connect(
     environment: Environment,
     id: LinkId,
     address: String,
     hello: Hello,
+    limit: Duration,
     events: mpsc::Sender<Event>,
 ) {
-    let event = match timeout(&environment, limits::CONNECT, connect(&environment, &address, hello)).await {
+    let event = match timeout(&environment, limit, connect(&environment, &address, hello)).await {
         Ok(Ok(established)) => Event::Connected(id, established),
         Ok(Err(error)) => error.into_event(id),
-        Err(_) => Event::Lost(id, format!("no connection within {} ms", limits::CONNECT.as_millis())),
+        Err(_) => Event::Lost(id, format!("no connection within {} ms", limit.as_millis())),
     };
     // The send fails only if the client has been dropped.
     let _ = events.send(event).await;

@@ -4,6 +4,7 @@
 mod batch;
 mod link;
 mod pending;
+mod renewal;
 mod responses;
 mod sessions;
 
@@ -24,6 +25,7 @@ use crate::{Error, Options, limits};
 use batch::Batch;
 use link::{Established, Link, LinkId};
 use pending::{Caller, Kind, Pending, Ticket};
+use renewal::Credentials;
 use sessions::Sessions;
 
 pub(crate) use batch::{BatchOutcome, NewBatch};
@@ -68,6 +70,11 @@ pub(crate) struct Driver {
     addresses: Addresses,
     cluster: Option<u64>,
     route: Route,
+    /// The time at which the latest attempt to connect began.
+    connect_started: Instant,
+    /// The credentials of the current connection, and the time at which they were last compared with the network's.
+    credentials: Credentials,
+    credentials_checked: Instant,
     /// The current connection, and earlier ones that still have outstanding responses.
     links: BTreeMap<LinkId, Link>,
     link_next: u64,
@@ -115,6 +122,9 @@ impl Driver {
             timer: None,
             cluster: None,
             route: Route::None(Instant::default()),
+            connect_started: Instant::default(),
+            credentials: Credentials::default(),
+            credentials_checked: Instant::default(),
             links: BTreeMap::new(),
             link_next: 1,
             failures: 0,
@@ -152,6 +162,7 @@ impl Driver {
             self.expire(now);
             self.drop_silent_links(now);
             self.wake_delayed(now);
+            self.drop_outdated_link(now);
             self.connect_if_needed(now);
             self.assign_slots();
             self.send_ready(now);
@@ -254,8 +265,11 @@ impl Driver {
         let id = LinkId(self.link_next);
         self.link_next += 1;
         let address = self.addresses.choose();
+        let limit = self.addresses.connect_timeout(&address, self.options.deadline);
+        self.credentials = Credentials::current(&self.environment);
+        (self.connect_started, self.credentials_checked) = (now, now);
         let hello = Hello {
-            token: self.environment.network.token().map(|token| Secret(token.to_string())),
+            token: self.credentials.token.as_ref().map(|token| Secret(token.to_string())),
             version_min: frames::VERSION_MIN,
             version_max: frames::VERSION_MAX,
             cluster: self.cluster,
@@ -263,7 +277,7 @@ impl Driver {
             binary: env!("CARGO_PKG_VERSION").into(),
         };
         let events = self.events_sender.clone();
-        let connect = link::run_connect(self.environment.clone(), id, address.clone(), hello, events);
+        let connect = link::run_connect(self.environment.clone(), id, address.clone(), hello, limit, events);
         self.environment.spawn("client-connect", connect);
         self.route = Route::Connecting(id, address);
     }
@@ -273,6 +287,8 @@ impl Driver {
             Route::Connecting(connecting, address) if *connecting == id => address.clone(),
             Route::Connecting(..) | Route::None(_) | Route::Linked(_) => return,
         };
+        self.addresses
+            .record_connect(&address, now - self.connect_started, true);
         self.counters.connects.increment();
         if self.cluster.is_some_and(|cluster| cluster != established.hello.cluster) {
             self.addresses.unusable(&address, now);
@@ -310,6 +326,8 @@ impl Driver {
         if let Route::Connecting(connecting, address) = &self.route
             && *connecting == id
         {
+            self.addresses
+                .record_connect(address, now - self.connect_started, false);
             self.addresses.unreachable(address, now);
             return self.fail_route(format!("{address}: {reason}"), now);
         }

@@ -112,6 +112,9 @@ impl Driver {
             return self.handle_expired_session(ticket, Reply { index, outcome }, now);
         }
         self.last_error = format!("{} ({})", error.detail, error.code);
+        if error.code == Code::Unauthenticated && self.abandon_if_outdated(id, now) {
+            return self.make_ready(ticket);
+        }
         let pending = self.requests.get(&ticket);
         let may_be_applied = pending.is_some_and(|pending| pending.is_in_doubt());
         match error.code.retry() {

@@ -1,14 +1,14 @@
 use std::error::Error;
+use std::time::Duration;
 
 use environment::channel::oneshot;
-use environment::{Environment, Instant, timeout};
+use environment::{Environment, Instant, Stream, timeout};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
 use super::HttpRequest;
-use crate::limits;
 
 /// The error of a request that got no response.
 pub(super) struct Failed {
@@ -30,11 +30,29 @@ impl Failed {
     }
 }
 
-/// Sends one request to one address on a new connection, and waits for the response headers.
+/// Resolves the address, connects, and performs the TLS handshake, if any.
+pub(super) async fn connect(
+    environment: &Environment,
+    address: &str,
+    limit: Duration,
+) -> Result<Box<dyn Stream>, Failed> {
+    let failed = |timed_out: bool, reason: String| Failed {
+        sent: false,
+        timed_out,
+        reason: format!("{address}: {reason}"),
+    };
+    match timeout(environment, limit, environment.network.connect(address)).await {
+        Ok(connected) => connected.map_err(|error| failed(false, error.to_string())),
+        Err(_) => Err(failed(true, "timed out while connecting".to_owned())),
+    }
+}
+
+/// Sends one request on a new connection to `address`, and waits for the response headers.
 pub(super) async fn exchange(
     environment: &Environment,
     name: &str,
     address: &str,
+    stream: Box<dyn Stream>,
     request: &HttpRequest,
     until: Instant,
 ) -> Result<hyper::Response<Incoming>, Failed> {
@@ -43,19 +61,8 @@ pub(super) async fn exchange(
         timed_out: false,
         reason: format!("{address}: {reason}"),
     };
-    let late = |sent: bool, reason: &str| Failed {
-        timed_out: true,
-        ..failed(sent, reason.into())
-    };
     let token = environment.network.token();
     let prepared = prepare(name, address, request, token.as_deref()).map_err(|reason| failed(false, reason))?;
-    let left = until - environment.clock.now();
-    let connect = environment.network.connect(address);
-    let stream = match timeout(environment, left.min(limits::CONNECT), connect).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return Err(failed(false, error.to_string())),
-        Err(_) => return Err(late(false, "timed out while connecting")),
-    };
     let handshake = http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| failed(false, error.to_string()))?;
     let (end, ended) = oneshot::channel();
@@ -75,7 +82,10 @@ pub(super) async fn exchange(
     match timeout(environment, until - environment.clock.now(), exchanged).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(true, describe(&error))),
-        Err(_) => Err(late(true, "timed out while waiting for a response")),
+        Err(_) => Err(Failed {
+            timed_out: true,
+            ..failed(true, "timed out while waiting for a response".to_owned())
+        }),
     }
 }
 
@@ -88,19 +98,17 @@ fn prepare(
     let mut builder = hyper::Request::builder()
         .method(request.method.clone())
         .uri(&request.path)
-        .header("host", address)
         .header(
             "user-agent",
             format!("seachange-client/{} ({name})", env!("CARGO_PKG_VERSION")),
         );
+    if !request.has_header("host") {
+        builder = builder.header("host", address);
+    }
     for (header, value) in &request.headers {
         builder = builder.header(header, value);
     }
-    let has_authorization = request
-        .headers
-        .iter()
-        .any(|(header, _)| header.eq_ignore_ascii_case("authorization"));
-    if let Some(token) = token.filter(|_| !has_authorization) {
+    if let Some(token) = token.filter(|_| !request.has_header("authorization")) {
         builder = builder.header("authorization", format!("Bearer {token}"));
     }
     builder

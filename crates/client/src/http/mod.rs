@@ -2,6 +2,7 @@
 //! per request.
 
 mod batches;
+mod error_response;
 mod exchange;
 mod lines;
 mod request;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use environment::{Environment, Instant};
+use environment::{Environment, Instant, Stream};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::HeaderMap;
@@ -22,6 +23,7 @@ use crate::addresses::Addresses;
 use crate::wire::{Code, HERE_HEADER, Problem, Retry};
 use crate::{Error, Options, limits};
 
+use error_response::read_problem;
 use exchange::Failed;
 
 pub(crate) use batches::Batches;
@@ -40,6 +42,8 @@ pub struct Http {
     pinned: bool,
     /// Whether the configured cluster must handle requests itself, even if another cluster has taken over from it.
     is_local: bool,
+    /// The timeout for connecting in [`Http::send_to`]. The default is the deadline.
+    connect_timeout: Option<Duration>,
 }
 
 /// A response whose body has been read completely.
@@ -87,6 +91,8 @@ enum Attempt {
     Retryable(Error),
     /// The attempt timed out, so the cause is unknown. A retry may succeed.
     TimedOut(String),
+    /// A write in a session got no response. It may have been applied, and can be retried.
+    InDoubt(String),
     Final(Error),
 }
 
@@ -104,6 +110,7 @@ impl Http {
             addresses,
             pinned: false,
             is_local: false,
+            connect_timeout: None,
         })
     }
 
@@ -138,6 +145,14 @@ impl Http {
         &self.options
     }
 
+    /// Sets the timeout for connecting in [`Http::send_to`] and [`Http::send_to_for_lines`], for a caller that has other
+    /// addresses to try. The default is the deadline.
+    #[must_use]
+    pub fn with_connect_timeout(mut self, timeout: Duration) -> Http {
+        self.connect_timeout = Some(timeout);
+        self
+    }
+
     pub(crate) fn with_deadline(mut self, deadline: Duration) -> Http {
         self.options.deadline = deadline;
         self
@@ -160,7 +175,8 @@ impl Http {
     /// # Errors
     /// - [`Error::Problem`] for any other status.
     /// - [`Error::Unavailable`] if the request is known to have had no effect.
-    /// - [`Error::OutcomeUnknown`] if a request that must not be retried got no response.
+    /// - [`Error::OutcomeUnknown`] if a request that must not be retried got no response, or a write in a session got
+    ///   none before the deadline. A proxy's status 502, 503 or 504 counts as no response.
     pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
         match self.send_until_deadline(request, true).await? {
             Success::Complete(response) => Ok(response),
@@ -180,7 +196,7 @@ impl Http {
     pub async fn send_to(&self, address: &str, request: &HttpRequest) -> Result<HttpResponse, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
         let response = self
-            .exchange(address, request, deadline)
+            .exchange_once(address, request, deadline)
             .await
             .map_err(Failed::into_error)?;
         self.read_whole(address, response, deadline)
@@ -197,7 +213,11 @@ impl Http {
         let response = self.send_to(&address, request).await?;
         match response.status {
             200..=299 => Ok(response),
-            _ => Err(Error::Problem(Box::new(read_problem(&response)))),
+            _ => Err(match read_problem(&response) {
+                Ok(problem) => Error::Problem(Box::new(problem)),
+                Err(failed) if request.method.is_safe() => Error::Unavailable(failed.reason),
+                Err(failed) => failed.into_error(),
+            }),
         }
     }
 
@@ -208,7 +228,7 @@ impl Http {
     pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<ResponseStart, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
         let response = self
-            .exchange(address, request, deadline)
+            .exchange_once(address, request, deadline)
             .await
             .map_err(Failed::into_error)?;
         if response.status().is_success() {
@@ -313,11 +333,16 @@ impl Http {
     async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Success, Error> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
-        let (mut retries, mut cause) = (0, None);
+        let (mut retries, mut cause, mut doubt) = (0, None, None);
         loop {
             let error = match self.attempt(request, whole, deadline, retries).await {
                 Attempt::Done(done) => return Ok(done),
+                // The rejection of a retry says nothing about the earlier attempt.
+                Attempt::Final(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                    return Err(doubt.map_or(error, Error::OutcomeUnknown));
+                }
                 Attempt::Final(error) => return Err(error),
+                Attempt::InDoubt(reason) => Error::OutcomeUnknown(doubt.insert(reason).clone()),
                 Attempt::Retryable(Error::Unavailable(reason)) => Error::Unavailable(cause.insert(reason).clone()),
                 Attempt::Retryable(error) => error,
                 Attempt::TimedOut(last) => Error::Unavailable(match &cause {
@@ -328,7 +353,7 @@ impl Http {
             retries += 1;
             let pause = limits::pause(retries);
             if clock.now() + pause >= deadline {
-                return Err(error);
+                return Err(doubt.map_or(error, Error::OutcomeUnknown));
             }
             self.environment.sleep(pause).await;
         }
@@ -342,29 +367,33 @@ impl Http {
             (address, is_unconfirmed)
         };
         let clock = &self.environment.clock;
+        // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
+        // another node.
+        if is_unconfirmed
+            && request.repeat == RetryPolicy::IfNotDone
+            && let Err(failed) = self.probe(&address, deadline).await
+        {
+            return self.handle_no_response(request, &address, failed);
+        }
+        let stream = match self.connect(&address, deadline).await {
+            Ok(stream) => stream,
+            Err(failed) => return self.handle_no_response(request, &address, failed),
+        };
         let until = if request.is_read() {
             deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
         } else {
             deadline
         };
-        // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
-        // another node.
-        if is_unconfirmed
-            && request.repeat == RetryPolicy::IfNotDone
-            && let Err(failed) = self.probe(&address).await
-        {
-            return self.handle_no_response(request, &address, failed);
-        }
-        let response = match self.exchange(&address, request, until).await {
+        let response = match self.exchange(&address, stream, request, until).await {
             Ok(response) => response,
             Err(failed) => return self.handle_no_response(request, &address, failed),
         };
         if !response.status().is_success() {
-            let problem = match self.read_whole(&address, response, until).await {
-                Ok(response) => read_problem(&response),
-                Err(failed) => return self.handle_no_response(request, &address, failed),
+            let response = self.read_whole(&address, response, until).await;
+            return match response.and_then(|response| read_problem(&response)) {
+                Ok(problem) => self.classify_problem(request, &address, problem),
+                Err(failed) => self.handle_no_response(request, &address, failed),
             };
-            return self.classify_problem(request, &address, problem);
         }
         let success = if whole {
             match self.read_whole(&address, response, until).await {
@@ -381,17 +410,52 @@ impl Http {
         Attempt::Done(success)
     }
 
+    /// Connects to one of the known addresses, and leaves time for the others.
+    async fn connect(&self, address: &str, deadline: Instant) -> Result<Box<dyn Stream>, Failed> {
+        self.set_up(address, deadline, |limit| {
+            exchange::connect(&self.environment, address, limit)
+        })
+        .await
+    }
+
     /// Checks that the node at `address` responds at all.
-    async fn probe(&self, address: &str) -> Result<(), Failed> {
-        let until = self.environment.clock.now() + limits::CONNECT;
-        let response = self.exchange(address, &HttpRequest::get("/healthz"), until).await;
+    async fn probe(&self, address: &str, deadline: Instant) -> Result<(), Failed> {
+        let probe = |limit| async move {
+            let until = self.environment.clock.now() + limit;
+            let stream = exchange::connect(&self.environment, address, limit).await?;
+            let response = self
+                .exchange(address, stream, &HttpRequest::get("/healthz"), until)
+                .await?;
+            if response.status().is_server_error() {
+                read_problem(&self.read_whole(address, response, until).await?)?;
+            }
+            Ok(())
+        };
         // Only the probe was sent, not the caller's request.
-        response.map(drop).map_err(|failed| Failed { sent: false, ..failed })
+        let probed = self.set_up(address, deadline, probe).await;
+        probed.map_err(|failed| Failed { sent: false, ..failed })
+    }
+
+    /// Runs `setup` with the address's current connect timeout, and records the result for later timeouts.
+    async fn set_up<T, F: Future<Output = Result<T, Failed>>>(
+        &self,
+        address: &str,
+        deadline: Instant,
+        setup: impl FnOnce(Duration) -> F,
+    ) -> Result<T, Failed> {
+        let (clock, started) = (&self.environment.clock, self.environment.clock.now());
+        let limit = self.addresses.lock().connect_timeout(address, self.options.deadline);
+        let result = setup(limit.min(deadline - started)).await;
+        self.addresses
+            .lock()
+            .record_connect(address, clock.now() - started, result.is_ok());
+        result
     }
 
     fn handle_no_response(&self, request: &HttpRequest, address: &str, failed: Failed) -> Attempt {
         self.addresses.lock().unreachable(address, self.environment.clock.now());
         match (failed.sent, request.repeat) {
+            (true, _) if request.has_session() => Attempt::InDoubt(failed.reason),
             (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
             _ if failed.timed_out => Attempt::TimedOut(failed.reason),
             (true, RetryPolicy::Freely) | (false, RetryPolicy::Freely | RetryPolicy::IfNotDone) => {
@@ -448,18 +512,28 @@ impl Http {
         }
     }
 
-    async fn exchange(
+    /// Connects and sends a request that is not retried.
+    async fn exchange_once(
         &self,
         address: &str,
         request: &HttpRequest,
         until: Instant,
     ) -> Result<hyper::Response<Incoming>, Failed> {
-        let exchange = |request| exchange::exchange(&self.environment, &self.options.name, address, request, until);
-        if self.is_local {
-            exchange(&request.clone().header(HERE_HEADER, "1")).await
-        } else {
-            exchange(request).await
-        }
+        let limit = self.connect_timeout.unwrap_or(Duration::MAX).min(self.options.deadline);
+        let stream = exchange::connect(&self.environment, address, limit).await?;
+        self.exchange(address, stream, request, until).await
+    }
+
+    async fn exchange(
+        &self,
+        address: &str,
+        stream: Box<dyn Stream>,
+        request: &HttpRequest,
+        until: Instant,
+    ) -> Result<hyper::Response<Incoming>, Failed> {
+        let local = self.is_local.then(|| request.clone().header(HERE_HEADER, "1"));
+        let request = local.as_ref().unwrap_or(request);
+        exchange::exchange(&self.environment, &self.options.name, address, stream, request, until).await
     }
 }
 
@@ -474,19 +548,4 @@ impl HttpResponse {
             what: error.to_string(),
         })
     }
-}
-
-/// Parses the problem in an error response. If the body is not a problem, builds one from the status and the start of
-/// the body.
-fn read_problem(response: &HttpResponse) -> Problem {
-    serde_json::from_slice(&response.body).unwrap_or_else(|_| {
-        let text = String::from_utf8_lossy(&response.body);
-        let excerpt: String = text.chars().take(200).collect();
-        let status = response.status;
-        let detail = format!("{} responded with status {status}: {excerpt}", response.address);
-        Problem {
-            status,
-            ..Problem::new(Code::Unrecognised, detail)
-        }
-    })
 }

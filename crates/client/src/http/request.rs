@@ -4,6 +4,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde::Serialize;
 
 use crate::Error;
+use crate::wire::{SEQUENCE_HEADER, SESSION_HEADER};
 
 /// Every byte except the unreserved characters of RFC 3986, section 2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -24,7 +25,7 @@ pub struct HttpRequest {
     pub method: Method,
     /// The percent-encoded path and query string.
     pub path: String,
-    /// The headers, excluding `Host`, `User-Agent` and `Content-Length`.
+    /// The headers, excluding `User-Agent` and `Content-Length`. `Host` defaults to the address.
     pub headers: Vec<(String, String)>,
     /// The request body.
     pub body: Bytes,
@@ -91,6 +92,15 @@ impl HttpRequest {
     pub fn repeat(mut self, repeat: RetryPolicy) -> Self {
         self.repeat = repeat;
         self
+    }
+
+    pub(super) fn has_header(&self, name: &str) -> bool {
+        self.headers.iter().any(|(header, _)| header.eq_ignore_ascii_case(name))
+    }
+
+    /// Returns whether the request is a write that its session protects from being applied twice.
+    pub(super) fn has_session(&self) -> bool {
+        self.has_header(SESSION_HEADER) && self.has_header(SEQUENCE_HEADER)
     }
 
     /// Returns whether any healthy node should respond quickly. This excludes `PUT`, which can write a whole module to
