@@ -124,7 +124,6 @@ impl Edge {
             environment.clone(),
             cluster.clone(),
             options.auth.clone(),
-            address,
             server.security.clone(),
         ));
         let frames = Frames::new(server.clone(), cluster.clone(), router.clone(), authenticator.clone());

@@ -12,11 +12,13 @@ use crate::codes::ApiError;
 use crate::limits::CATCH_UP_TIME_MAX;
 
 impl Authenticator {
-    /// Catches up with the log if `token` is a cluster token that this node does not know.
+    /// Catches up with the log if `token` is a cluster token that this node does not know. For a JWT with an unknown
+    /// key, downloads the identity provider's keys instead.
     ///
     /// # Errors
     /// Returns `unavailable` if the node cannot catch up in time.
     pub async fn catch_up_for_token(&self, token: Option<&str>) -> Result<(), ApiError> {
+        self.fetch_key_for(token).await?;
         match token.and_then(|text| TokenText::read(text.trim())) {
             Some(token) if known_token(&self.cluster.catalog(), &token).is_none() => self.catch_up().await,
             Some(_) | None => Ok(()),

@@ -25,7 +25,7 @@ impl Authenticator {
         let certificate = transport.certificate.as_ref()?;
         self.tls()?.peer_names().admit(certificate).ok()?;
         let names =
-            |node: &Node| certificate.is_for(&node.name) || (is_forwarded && certificate.is_for(peer_host(node)));
+            |node: &Node| certificate.is_for(&node.name) || (is_forwarded && certificate.is_for_host(peer_host(node)));
         let is_member = self.cluster.catalog().cluster.nodes.values().any(names);
         decode_principal(header).filter(|_| is_member)
     }

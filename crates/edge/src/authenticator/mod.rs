@@ -5,12 +5,12 @@
 
 mod catch_up;
 mod forwarded;
+mod jwks;
 mod quotas;
 mod rejections;
 mod sasl;
 mod transport;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use client::wire::Code;
@@ -23,6 +23,7 @@ use machine::{
 use crate::codes::ApiError;
 use crate::principal::encode_principal;
 use crate::telemetry::SignInFailure;
+use jwks::KeyFetcher;
 pub(crate) use quotas::{QuotaPermit, Quotas};
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 use transport::invalid_credentials;
@@ -53,8 +54,8 @@ pub(crate) struct Authenticator {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     options: AuthOptions,
-    /// The node's listening address.
-    address: SocketAddr,
+    /// Present if the identity provider's keys are configured as a URL.
+    key_fetcher: Option<KeyFetcher>,
     pub transport: Arc<TransportSecurity>,
     pub quotas: Arc<Quotas>,
 }
@@ -83,15 +84,15 @@ impl Authenticator {
         environment: Environment,
         cluster: Arc<dyn Cluster>,
         options: AuthOptions,
-        address: SocketAddr,
         transport: Arc<TransportSecurity>,
     ) -> Authenticator {
+        let remote_keys = options.jwts.as_ref().and_then(|jwts| jwts.remote_keys());
         Authenticator {
+            key_fetcher: remote_keys.map(KeyFetcher::start),
             quotas: Quotas::new(environment.clone()),
             environment,
             cluster,
             options,
-            address,
             transport,
         }
     }
@@ -163,8 +164,7 @@ impl Authenticator {
 
     /// Authenticates an owner: a local user who can read the member's data directory.
     fn by_ownership(&self, transport: &TransportInfo, secret: &str) -> Result<Caller, Cause> {
-        let from = transport.peer.ip().to_canonical();
-        if !from.is_loopback() && from != self.address.ip().to_canonical() {
+        if !transport.is_from_this_machine() {
             let detail = "the owner secret of a data directory was presented from another machine";
             return Err(Cause::new(SignInFailure::InvalidOwnerSecret, detail));
         }

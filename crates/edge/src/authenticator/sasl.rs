@@ -25,6 +25,18 @@ pub(crate) enum Sasl {
 }
 
 impl Sasl {
+    /// Returns the token in `message`, if the mechanism sends the token itself.
+    fn token<'a>(&self, message: &'a str) -> Option<&'a str> {
+        match self {
+            // The token determines the principal, so the user name is ignored.
+            Sasl::Plain => message.splitn(3, '\0').nth(2),
+            Sasl::Bearer => message
+                .split('\u{1}')
+                .find_map(|pair| pair.strip_prefix("auth=")?.split(' ').next_back()),
+            Sasl::ScramFirst | Sasl::ScramLast(_) => None,
+        }
+    }
+
     /// Returns whether the mechanism may be used on this connection. Mechanisms that send the token itself require TLS
     /// or a loopback connection.
     pub fn is_safe_on(&self, transport: &TransportInfo) -> bool {
@@ -41,6 +53,14 @@ pub(crate) enum SaslStep {
 }
 
 impl Authenticator {
+    /// Downloads the identity provider's keys if `message` contains a JWT with an unknown key. If that fails, the JWT is
+    /// rejected later, because SASL has no error that clients retry.
+    pub async fn fetch_key_for_sasl(&self, expected: &Sasl, message: &[u8]) {
+        let _ = self
+            .fetch_key_for(expected.token(&String::from_utf8_lossy(message)))
+            .await;
+    }
+
     /// Processes a client's SASL message, and returns the next state and the server's response.
     pub fn sasl(
         &self,
@@ -64,14 +84,7 @@ impl Authenticator {
             self.by_authorization(transport, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
         let ((caller, expires), response) = match expected {
-            // The token determines the principal, so the user name is ignored.
-            Sasl::Plain => (by_token(message.splitn(3, '\0').nth(2))?, String::new()),
-            Sasl::Bearer => {
-                let token = message
-                    .split('\u{1}')
-                    .find_map(|pair| pair.strip_prefix("auth=")?.split(' ').next_back());
-                (by_token(token)?, String::new())
-            }
+            Sasl::Plain | Sasl::Bearer => (by_token(expected.token(message))?, String::new()),
             Sasl::ScramFirst => {
                 let nonce: String = (0..3)
                     .map(|_| format!("{:016x}", self.environment.chance.next_u64()))

@@ -20,11 +20,15 @@ use crate::telemetry::{EdgeMetrics, SignInFailure};
 
 /// The minimum interval between log messages about rejected credentials.
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest sleep while waiting for credentials to expire. The wall clock can jump in the meantime.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Transport-level information about a connection's peer.
 #[derive(Debug, Clone)]
 pub(crate) struct TransportInfo {
     pub peer: SocketAddr,
+    /// The address that the peer connected to.
+    local: SocketAddr,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
     /// The client certificate, if the peer presented one.
@@ -38,6 +42,19 @@ pub(crate) struct TransportInfo {
 }
 
 impl TransportInfo {
+    /// Returns whether the connection's source is a loopback address, or the address that it was made to.
+    pub fn is_from_this_machine(&self) -> bool {
+        let from = self.peer.ip().to_canonical();
+        from.is_loopback() || from == self.local.ip().to_canonical()
+    }
+
+    /// Returns the expiry time of the client certificate, if there is one.
+    pub fn certificate_expires(&self) -> Option<TimeMs> {
+        self.certificate
+            .as_ref()
+            .map(|certificate| TimeMs(certificate.expires_ms))
+    }
+
     /// Releases the connection's permit in the limit of unauthenticated connections.
     pub fn mark_authenticated(&self) {
         self.unauthenticated_permit.lock().take();
@@ -121,7 +138,12 @@ impl TransportSecurity {
 
     /// Registers a new connection. Returns `None` if its host has too many unauthenticated connections, in which case
     /// the caller must close it.
-    pub fn register_connection(&self, peer: SocketAddr, requires_credentials: bool) -> Option<TransportInfo> {
+    pub fn register_connection(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        requires_credentials: bool,
+    ) -> Option<TransportInfo> {
         let mut permit = None;
         if requires_credentials {
             permit = self.unauthenticated.take(peer.ip());
@@ -132,6 +154,7 @@ impl TransportSecurity {
         }
         Some(TransportInfo {
             peer,
+            local,
             is_secure: false,
             certificate: None,
             proof: None,
@@ -219,6 +242,23 @@ impl TransportSecurity {
         }
     }
 
+    /// Returns whether the time `expires` has been reached, according to this node's clock.
+    pub fn has_expired(&self, expires: Option<TimeMs>) -> bool {
+        expires.is_some_and(|expires| expires.0 <= self.environment.clock.wall_ms())
+    }
+
+    /// Completes at the time `expires`, or never if it is `None`.
+    pub async fn wait_for_expiry(&self, expires: Option<TimeMs>) {
+        let Some(TimeMs(expires_ms)) = expires else {
+            return std::future::pending().await;
+        };
+        while let left @ 1.. = expires_ms.saturating_sub(self.environment.clock.wall_ms()) {
+            self.environment
+                .sleep(Duration::from_millis(left).min(EXPIRY_CHECK_INTERVAL))
+                .await;
+        }
+    }
+
     /// Checks that the client's credentials are still valid.
     ///
     /// # Errors
@@ -226,9 +266,7 @@ impl TransportSecurity {
     /// now required.
     pub fn require_valid_credentials(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
         self.require_secured(client.is_secure, client.host)?;
-        let has_expired = client
-            .expires
-            .is_some_and(|expires| expires.0 <= self.environment.clock.wall_ms());
+        let has_expired = self.has_expired(client.expires);
         let is_trusted = match (&client.proof, self.tls()) {
             (Some(proof), Some(tls)) => tls.still_takes(proof),
             (None, _) | (_, None) => true,

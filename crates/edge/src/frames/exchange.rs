@@ -11,8 +11,9 @@ use client::wire::Code;
 use client::wire::frames::{FromClient, FromServer};
 use environment::BoxFuture;
 use futures::StreamExt;
-use futures::future::poll_fn;
+use futures::future::{poll_fn, select};
 use futures::stream::FuturesUnordered;
+use machine::TimeMs;
 
 use super::Frames;
 use super::batcher::{CommandBatcher, Job};
@@ -27,8 +28,8 @@ use crate::server::error::{CONNECTION, ConnectionError, error_frame};
 enum InputState {
     /// The connection accepts requests.
     Open,
-    /// The node is stopping, or another cluster has taken over. New requests are rejected, and in-flight requests
-    /// complete.
+    /// The node is stopping, another cluster has taken over, or the client's credentials have expired. New requests are
+    /// rejected, and in-flight requests complete.
     Stopping,
     /// The input has ended. The error, if any, is sent after the last response.
     Ended(Option<ApiError>),
@@ -44,15 +45,23 @@ struct Watchdog<'a> {
 }
 
 impl Frames {
-    /// Serves requests until the client or the node closes the connection.
-    pub(super) async fn exchange(&self, pipe: &mut Pipe, client: &AuthenticatedClient) -> Result<(), ConnectionError> {
+    /// Serves requests until the client or the node closes the connection. The node closes it at the time `expires`, so
+    /// that the client reconnects with renewed credentials.
+    pub(super) async fn exchange(
+        &self,
+        pipe: &mut Pipe,
+        client: &AuthenticatedClient,
+        expires: Option<TimeMs>,
+    ) -> Result<(), ConnectionError> {
         let mut batcher = CommandBatcher::of(client.principal.caller.clone().map(Arc::new));
         let mut running = FuturesUnordered::new();
         let mut in_flight = 0;
         let mut reading = InputState::Open;
         let mut watchdog = Watchdog::new(self);
         let mut stopping = pin!(async {
-            futures::future::select(pin!(self.server.stopping.triggered()), self.cluster.handed_over()).await;
+            let expired = pin!(self.server.security.wait_for_expiry(expires));
+            let stopped = pin!(self.server.stopping.triggered());
+            select(select(stopped, self.cluster.handed_over()), expired).await;
         });
         poll_fn(|context| {
             if matches!(reading, InputState::Open) && stopping.as_mut().poll(context).is_ready() {

@@ -56,6 +56,19 @@ impl Frames {
         responses
     }
 
+    /// Checks a permission. Expired credentials give a retryable error, because the client may have renewed them since
+    /// the handshake.
+    fn require(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
+        self.authenticator.require(client, permission).map_err(|refusal| {
+            if !self.server.security.has_expired(client.expires) {
+                return refusal;
+            }
+            let detail = "the credentials of this connection have expired, so the request had no effect: reconnect with \
+                 renewed credentials";
+            ApiError::new(Code::Unavailable, detail)
+        })
+    }
+
     fn count_data_requests(&self, responses: &Responses, received: Instant) {
         let statuses = responses.iter().filter_map(|(_, response)| match response {
             // The client repeats the request at the leader, which counts it.
@@ -77,7 +90,7 @@ impl Frames {
         for equal in commands.requests.chunk_by(Request::needs_same_permission) {
             let (application, command) = (equal[0].application.as_str(), equal[0].command.as_str());
             let permission = catalog.permission_to_send(caller, application, command, &equal[0].payload);
-            let verdict = self.authenticator.require(client, &permission.action());
+            let verdict = self.require(client, &permission.action());
             if let Err(refusal) = &verdict {
                 tracing::debug!(
                     commands = equal.len(),
@@ -159,7 +172,7 @@ impl Frames {
     }
 
     async fn open_session(&self, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
-        self.authenticator.require(client, &Action::to(Right::See))?;
+        self.require(client, &Action::to(Right::See))?;
         let catalog = self.cluster.catalog();
         let _permit = self.authenticator.quotas.acquire(client, 1, 0, &catalog).await?;
         let body = if catalog.has(Feature::Access) {
@@ -185,7 +198,7 @@ impl Frames {
     /// node.
     async fn get(&self, get: Get, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
         let permission = Action::within(Right::Read, &get.application, &get.table);
-        self.authenticator.require(client, &permission)?;
+        self.require(client, &permission)?;
         let quotas = &self.authenticator.quotas;
         let _permit = quotas.acquire(client, 1, 0, &self.cluster.catalog()).await?;
         let is_stale = get.stale;

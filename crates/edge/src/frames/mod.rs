@@ -84,7 +84,9 @@ impl Frames {
         let _connected = self.server.metrics.clients.hold(&connection.hello.binary);
         let successor = self.cluster.catalog().cluster.service.successor().cloned();
         let Some(fence) = successor else {
-            let ended = self.exchange(&mut connection.pipe, &connection.client).await;
+            let expiries = [connection.client.expires, transport.certificate_expires()];
+            let expires = expiries.into_iter().flatten().min();
+            let ended = self.exchange(&mut connection.pipe, &connection.client, expires).await;
             handshake::close(&self.server, &mut connection.pipe).await;
             return ended;
         };

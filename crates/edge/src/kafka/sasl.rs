@@ -43,6 +43,12 @@ impl Connection {
         // Catch up so that a newly created token is known, because clients do not retry authentication. Without a
         // leader, fall back to the local state.
         let _ = self.broker.fresh().await;
+        if let Some(expected) = &self.sasl {
+            self.broker
+                .authenticator
+                .fetch_key_for_sasl(expected, &request.bytes)
+                .await;
+        }
         let response = self.sasl_step(&request.bytes);
         self.is_refused = response.is_err();
         let now_ms = self.broker.environment.clock.wall_ms();

@@ -200,6 +200,12 @@ pub(crate) enum Destination {
     Successor(ClusterId),
 }
 
+/// Returns a client that gives up connecting early, so that the router can try another node.
+fn client_for(environment: &Environment, address: &str, limit: Duration) -> Result<Http, Error> {
+    let options = Options::new([address]).named("node").deadline(limit);
+    Ok(Http::new(environment.clone(), options)?.with_connect_timeout(client::limits::CONNECT))
+}
+
 /// Forwards a write once, without retries.
 pub(crate) async fn forward(
     environment: &Environment,
@@ -208,8 +214,7 @@ pub(crate) async fn forward(
     address: &str,
     request: &Forward,
 ) -> Forwarded {
-    let options = Options::new([address]).named("node").deadline(limit);
-    let http = match Http::new(environment.clone(), options) {
+    let http = match client_for(environment, address, limit) {
         Ok(http) => http,
         Err(error) => return Forwarded::NotApplied(error.to_string()),
     };
@@ -230,8 +235,7 @@ pub(crate) async fn forward_batch(
     address: &str,
     request: &Forward,
 ) -> BatchForwarded {
-    let options = Options::new([address]).named("node").deadline(limit);
-    let http = match Http::new(environment.clone(), options) {
+    let http = match client_for(environment, address, limit) {
         Ok(http) => http,
         Err(error) => return BatchForwarded::NotApplied(error.to_string()),
     };

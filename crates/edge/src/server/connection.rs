@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::http::{Version, header};
+use axum::http::{StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
@@ -105,11 +105,12 @@ pub(crate) async fn serve(
     context: &Arc<ConnectionContext>,
     stream: Box<dyn Stream>,
     peer: SocketAddr,
+    local: SocketAddr,
     slot: Arc<ConnectionSlot>,
     broker: Option<Arc<dyn KafkaBackend>>,
 ) {
     let (server, requires_credentials) = (&context.server, context.backend.requires_credentials());
-    let Some(transport) = server.security.register_connection(peer, requires_credentials) else {
+    let Some(transport) = server.security.register_connection(peer, local, requires_credentials) else {
         return;
     };
     debug!(has_slot = slot.is_acquired(), "connection accepted");
@@ -288,6 +289,9 @@ async fn serve_http(
     slot: &Arc<ConnectionSlot>,
 ) -> Result<(), ConnectionError> {
     let (server, unread) = (&context.server, UnreadBody::default());
+    // If the certificate has expired already, the client first needs a response that says so.
+    let expires = transport.certificate_expires();
+    let expires = expires.filter(|_| !server.security.has_expired(expires));
     let service = HttpService {
         transport,
         slot: slot.clone(),
@@ -299,10 +303,12 @@ async fn serve_http(
     let ended = {
         let stopping = server.stopping.triggered().fuse();
         let mut served = (&mut connection).fuse();
-        futures::pin_mut!(stopping);
+        let expired = server.security.wait_for_expiry(expires).fuse();
+        futures::pin_mut!(stopping, expired);
         futures::select_biased! {
             ended = served => Some(ended),
             () = stopping => None,
+            () = expired => None,
         }
     };
     let Some(ended) = ended else {
@@ -356,8 +362,17 @@ impl HttpService {
         let is_last = self.server.draining.is_triggered()
             || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
         let (request, unread) = (self.unread.track(request), self.unread.clone());
-        let finish = move |response| {
-            if is_last || unread.exists() {
+        if self.server.security.has_expired(self.transport.certificate_expires()) {
+            let detail = "the client certificate of this connection has expired, so the request had no effect: reconnect \
+                 with a renewed certificate";
+            let response = ApiError::new(Code::Unavailable, detail).into_response();
+            return Box::pin(std::future::ready(Ok(with_connection_close(response))));
+        }
+        let has_certificate = self.transport.certificate.is_some();
+        let finish = move |response: Response| {
+            // A client can present another certificate only on a new connection.
+            let is_rejected = has_certificate && response.status() == StatusCode::UNAUTHORIZED;
+            if is_last || is_rejected || unread.exists() {
                 with_connection_close(response)
             } else {
                 response

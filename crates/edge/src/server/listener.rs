@@ -159,8 +159,8 @@ impl Acceptor {
         let Some(open) = self.server.slots.open().await else {
             return;
         };
-        match listener.accept().await {
-            Ok((stream, peer)) => {
+        match listener.accept_with_local().await {
+            Ok((stream, peer, local)) => {
                 let slot = Arc::new(self.server.slots.admit(open));
                 if !slot.is_acquired() {
                     self.log_connection_limit();
@@ -168,7 +168,7 @@ impl Acceptor {
                 let (context, broker) = (self.context.clone(), self.broker.clone());
                 self.server.environment.spawn("edge-connection", async move {
                     let span = debug_span!("connection", %peer);
-                    connection::serve(&context, stream, peer, slot, broker)
+                    connection::serve(&context, stream, peer, local, slot, broker)
                         .instrument(span)
                         .await;
                 });

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 
 use client::wire::Trace;
 use client::{Http, HttpRequest, Options};
+use credentials::ExternalUrl;
 use environment::channel::mpsc;
 use environment::metrics::Rarely;
 use environment::{Environment, timeout};
@@ -13,14 +14,20 @@ use super::metrics::EdgeMetrics;
 use super::otlp::{self, Resource};
 use crate::limits::{EXPORT_BATCH_MAX, EXPORT_PAUSE, EXPORT_TIME_MAX, EXPORT_WARNING_INTERVAL};
 
-/// The OTLP/HTTP endpoint of an OpenTelemetry collector: `http://HOST:PORT`, optionally with a path that precedes
-/// `/v1/traces`.
+/// The path at which a collector accepts traces.
+const TRACES_PATH: &str = "/v1/traces";
+
+/// The OTLP/HTTP endpoint of an OpenTelemetry collector: `http://HOST:PORT` or `https://HOST[:PORT]`, optionally with a
+/// path that precedes `/v1/traces`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Endpoint {
-    /// `HOST:PORT`.
-    address: String,
-    /// The request path, which begins with a slash.
-    path: String,
+pub struct Endpoint(ExternalUrl);
+
+impl Endpoint {
+    /// Returns the URL to which traces are sent.
+    #[must_use]
+    pub fn url(&self) -> &ExternalUrl {
+        &self.0
+    }
 }
 
 /// The error returned when an [`Endpoint`] cannot be parsed.
@@ -39,35 +46,22 @@ impl FromStr for Endpoint {
             configured: text.to_owned(),
             reason,
         };
-        if text.starts_with("https://") {
-            return Err(invalid(
-                "traces are exported without TLS; run a collector next to each node and specify it as \
-                     http://127.0.0.1:4318",
-            ));
+        let mut url: ExternalUrl = text.parse().map_err(invalid)?;
+        if !url.is_https && url.authority != url.address {
+            return Err(invalid("use the form http://HOST:PORT; the usual port is 4318"));
         }
-        let rest = text
-            .strip_prefix("http://")
-            .ok_or_else(|| invalid("use the form http://HOST:PORT; the usual port is 4318"))?;
-        let (address, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-        let is_valid_path = path
-            .bytes()
-            .all(|byte| byte.is_ascii_graphic() && byte != b'?' && byte != b'#');
-        if Options::new([address]).check().is_err() || !is_valid_path {
-            return Err(invalid(
-                "use the form http://HOST:PORT, followed by a plain path if the collector needs one",
-            ));
+        if url.target.contains('?') {
+            return Err(invalid("it must not have a query"));
         }
-        let path = format!("{}/v1/traces", path.trim_end_matches('/'));
-        Ok(Endpoint {
-            address: address.to_owned(),
-            path,
-        })
+        let path = url.target.trim_end_matches('/');
+        url.target = format!("{}{TRACES_PATH}", path.strip_suffix(TRACES_PATH).unwrap_or(path));
+        Ok(Endpoint(url))
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "http://{}{}", self.address, self.path)
+        self.0.fmt(formatter)
     }
 }
 
@@ -95,7 +89,7 @@ impl Exporter {
 
     /// Exports traces in batches until the edge is dropped.
     pub async fn run(self, mut traces: mpsc::Receiver<Arc<Trace>>) {
-        let options = Options::new([self.endpoint.address.clone()])
+        let options = Options::new([&self.endpoint.url().address])
             .named("trace export")
             .deadline(EXPORT_TIME_MAX);
         let http = match Http::new(self.environment.clone(), options) {
@@ -137,9 +131,11 @@ impl Exporter {
 
     /// Sends one export request with `spans` spans. Returns the number of dropped spans, and the reason.
     async fn send(&self, http: &Http, body: serde_json::Value, spans: u64) -> (u64, String) {
-        let request =
-            HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
-        match http.send_to(&self.endpoint.address, &request).await {
+        let url = self.endpoint.url();
+        let request = HttpRequest::post(&url.target, body.to_string())
+            .header("host", &url.authority)
+            .header("content-type", "application/json");
+        match http.send_to(&url.address, &request).await {
             Ok(response) if (200..=299).contains(&response.status) => {
                 let (rejected, reason) = otlp::parse_partial_success(&response.body).unwrap_or_default();
                 (rejected.min(spans), reason)
@@ -191,6 +187,8 @@ mod tests {
         ] {
             assert!(shown(bad).is_err(), "{bad}");
         }
-        assert!(shown("https://host:4318").unwrap_err().to_string().contains("TLS"));
+        for text in ["https://host", "https://host/v1/traces"] {
+            assert_eq!(shown(text).unwrap(), "https://host/v1/traces");
+        }
     }
 }

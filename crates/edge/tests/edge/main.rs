@@ -25,6 +25,7 @@ mod level;
 mod limits;
 mod modules;
 mod observe;
+mod owner;
 mod reads;
 mod real_client;
 mod routing;
