@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use credentials::{Files, Plaintext, SecureNetwork, TlsReloader};
+use credentials::{Files, Plaintext, SecureNetwork, TlsReloader, TokenFile};
 use environment::Environment;
 
 use super::exit::CliError;
@@ -11,8 +11,6 @@ use crate::cli::home;
 
 /// The environment variable that contains a token. It is used if no token file is given.
 const TOKEN: &str = "SEACHANGE_TOKEN";
-/// Maximum size of a token file.
-const TOKEN_FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Flags of every client command.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -41,11 +39,29 @@ impl Credentials {
     /// # Errors
     /// A credential file is unreadable or invalid.
     pub fn apply_to(&self, environment: Environment) -> anyhow::Result<Environment> {
-        let (tls, token) = (self.load_tls(&environment)?, self.token()?);
-        if tls.is_none() && token.is_none() {
-            return Ok(environment);
+        let tls = self.load_tls(&environment)?;
+        Ok(self.with_token(environment, tls, Plaintext::Refused)?)
+    }
+
+    /// Returns an environment whose network uses `tls` and the configured token. A token file is read again for every
+    /// connection.
+    ///
+    /// # Errors
+    /// The token is unreadable or malformed.
+    pub fn with_token(
+        &self,
+        environment: Environment,
+        tls: Option<Arc<TlsReloader>>,
+        plaintext: Plaintext,
+    ) -> Result<Environment, CliError> {
+        if let Some(path) = &self.token_file {
+            let file = open_token(&environment, path)?;
+            return Ok(SecureNetwork::with_token_file(environment, tls, plaintext, file));
         }
-        Ok(SecureNetwork::around(environment, tls, Plaintext::Refused, token))
+        Ok(match (tls, self.token(&environment)?) {
+            (None, None) => environment,
+            (tls, token) => SecureNetwork::around(environment, tls, plaintext, token),
+        })
     }
 
     /// Loads the TLS configuration, if any TLS files are given.
@@ -61,9 +77,9 @@ impl Credentials {
     ///
     /// # Errors
     /// The token is unreadable or malformed.
-    pub fn token(&self) -> Result<Option<Arc<str>>, CliError> {
+    pub fn token(&self, environment: &Environment) -> Result<Option<Arc<str>>, CliError> {
         let text = match &self.token_file {
-            Some(path) => read_token(path)?,
+            Some(path) => return Ok(Some(open_token(environment, path)?.token())),
             None if self.without_variable => String::new(),
             None => std::env::var(TOKEN).unwrap_or_default(),
         };
@@ -74,7 +90,7 @@ impl Credentials {
             (false, true) => Ok(Some(token.into())),
             (false, false) => Err(CliError::usage(
                 "invalid token: a token must be a single word of printable ASCII characters",
-                "Specify a file that contains only the token.",
+                "Set SEACHANGE_TOKEN to the token alone.",
             )),
         }
     }
@@ -100,22 +116,11 @@ fn open(environment: &Environment, files: Files) -> Result<Arc<TlsReloader>, Cli
     })
 }
 
-fn read_token(path: &Path) -> Result<String, CliError> {
-    let unreadable = |reason: String| {
-        let what = format!("cannot read the token file {}: {reason}", path.display());
-        CliError::usage(what, "")
-    };
-    let metadata = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
-    if metadata.len() > TOKEN_FILE_BYTES_MAX {
-        return Err(unreadable(format!(
-            "it has {} bytes, which is too large for a token",
-            metadata.len()
-        )));
-    }
-    let text = credentials::read_text(path).map_err(|error| CliError::usage(error.to_string(), ""))?;
-    if text.trim().is_empty() {
-        Err(unreadable("it is empty".to_owned()))
-    } else {
-        Ok(text)
-    }
+fn open_token(environment: &Environment, path: &Path) -> Result<TokenFile, CliError> {
+    TokenFile::open(environment, path).map_err(|error| {
+        CliError::usage(
+            format!("the token file {error}"),
+            "Specify a file that contains only the token.",
+        )
+    })
 }

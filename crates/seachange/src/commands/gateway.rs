@@ -77,8 +77,9 @@ impl Arguments {
         } else {
             Plaintext::Refused
         };
-        let around = |token| SecureNetwork::around(environment.clone(), tls.clone(), plaintext, token);
-        let locator = PollingLocator::start(around(credentials.token()?), self.to).await;
+        let own = credentials.with_token(environment.clone(), tls.clone(), plaintext)?;
+        let forwarding = SecureNetwork::around(environment.clone(), tls.clone(), plaintext, None);
+        let locator = PollingLocator::start(own, self.to).await;
         let locator = locator.map_err(explain_discovery)?;
         start_log(&LogLevels::read(&self.log), false, &environment)?;
         let options = GatewayOptions {
@@ -88,7 +89,7 @@ impl Arguments {
             ..GatewayOptions::default()
         };
         let mut interrupts = Interrupts::listen()?;
-        let gateway = gateway::serve(around(None), listener, locator, options);
+        let gateway = gateway::serve(forwarding, listener, locator, options);
         output::line(format!("forwarding requests from {at}"))?;
         interrupts.next().await;
         gateway.drain(DRAIN_MAX).await;

@@ -76,7 +76,7 @@ impl Remote {
     /// `at`, so the configured token may belong to the source cluster.
     pub async fn estimated_cluster(&self, at: &[String], addresses: &[String]) -> anyhow::Result<Admin> {
         if self.from_token_file.is_none()
-            && let Some(token) = self.credentials.token()?
+            && let Some(token) = self.credentials.token(&self.environment)?
             && (lists_all(at, addresses) || self.is_foreign_to(at, &token).await?)
         {
             return self.connect(&self.credentials, addresses);
@@ -114,7 +114,7 @@ impl Remote {
     }
 
     fn without_own_token(&self, addresses: &[String]) -> anyhow::Result<Admin> {
-        if self.from_token_file.is_none() && self.credentials.token()?.is_some() {
+        if self.from_token_file.is_none() && self.credentials.token(&self.environment)?.is_some() {
             self.has_withheld_token.store(true, Ordering::Relaxed);
         }
         let credentials = Credentials {
@@ -128,7 +128,7 @@ impl Remote {
     /// Returns a client for the cluster `id`, whose id was recorded by a migration or takeover of the cluster `here`.
     pub async fn cluster(&self, here: &Admin, id: &str, addresses: &[String]) -> anyhow::Result<Admin> {
         if self.from_token_file.is_none()
-            && let Some(token) = self.credentials.token()?
+            && let Some(token) = self.credentials.token(&self.environment)?
             && Lineage::fetch(here).await?.may_send(&token, id)
         {
             return self.connect(&self.credentials, addresses);

@@ -13,15 +13,16 @@ settings! {
     /// The JWT settings, which may be incomplete.
     config Jwt;
     settings {
-        /// Public keys of the identity provider, as a JWK set or PEM file; enables authentication with JWTs
-        jwt_keys: File => keys: Option<PathBuf> = optional;
+        /// Public keys of the identity provider, as a JWKS URL, a JWK set file or a PEM file; enables authentication
+        /// with JWTs
+        jwt_keys: File.value_name("FILE_OR_URL") => keys: Option<PathBuf> = optional;
         /// Required issuer of JWTs (iss)
         jwt_issuer: Text.value_name("URL") => issuer: Option<String> = optional;
         /// Required audience of JWTs (aud)
         jwt_audience: Text => audience: Option<String> = optional;
         /// JWT claim that contains the principal
         jwt_principal: Text.value_name("CLAIM").default_value("sub") => principal: String = value;
-        /// JWT claim that lists the principal's groups; use dots for a nested claim
+        /// JWT claim that lists the principal's groups; use dots or a JSON Pointer for a nested claim
         jwt_groups: Text.value_name("CLAIM").default_value("groups") => groups: String = value;
     }
 }

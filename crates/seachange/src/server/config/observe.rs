@@ -15,7 +15,7 @@ settings! {
         slow_command_ms: Milliseconds.default_value("1000").range(1..=3_600_000) => slow_command_ms: u64 = value;
         /// Record and export a trace for one in N commands; 0 disables sampling
         trace_one_in: Count.default_value("1000") => trace_one_in: u64 = value;
-        /// Export traces to an OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318
+        /// Export traces to an OpenTelemetry collector (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318
         otlp_endpoint: Text.value_name("URL") => otlp_endpoint: Option<Endpoint> = endpoint;
     }
 }
