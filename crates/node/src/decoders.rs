@@ -7,6 +7,7 @@ use machine::{
     Decision, Entry, FaultTolerance, PlanMembers, Reply, RequestView, RequestWithCaller, RequestsBy, TimedReply,
 };
 
+use crate::peer::empty_node::EmptyNode;
 use crate::peer::frames::{self, Hello, Welcome};
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed};
 
@@ -24,6 +25,7 @@ pub fn peer_frames(bytes: &[u8]) {
     let _ = RequestView::all(bytes);
     round_trip::<Hello>(bytes);
     round_trip::<Welcome>(bytes);
+    round_trip::<EmptyNode>(bytes);
     round_trip::<Entry>(bytes);
     round_trip::<RequestWithCaller>(bytes);
     round_trip::<RequestsBy>(bytes);

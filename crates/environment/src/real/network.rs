@@ -32,6 +32,10 @@ impl Network for RealNetwork {
             Ok(Box::new(stream) as Box<dyn Stream>)
         })
     }
+
+    fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(tokio::net::lookup_host(address).await?.collect()) })
+    }
 }
 
 impl Listener for RealListener {

@@ -1,23 +1,17 @@
 //! The identity of a data directory, which is read from disk or assigned when the node founds or joins a cluster.
 
 use environment::{Environment, Listener};
-use machine::log::codec::Codec;
-use machine::{ClusterId, Level, NodeId, UNNAMED};
+use futures::future::select_ok;
+use machine::{ClusterId, Level, NodeId};
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 use store::log;
-use tracing::{info, warn};
 
+use super::founding::survey::survey_address;
+use super::founding::{self, Outcome};
 use super::node::{Config, StartError};
 use super::restore::RESTORE_STAGING;
-use crate::limits::PEER_CALL_TIMEOUT;
-use crate::peer;
-use crate::peer::frames::{self, CallFailure, Frame, Kind};
-use crate::peer::messages::Proposed;
 use crate::peer::startup_listener::StartupListener;
 use crate::state::lifecycle::{state_directory, unusable};
-
-/// Maximum number of join attempts.
-const JOIN_ATTEMPTS: u32 = 30;
 
 /// Loads or creates the identity of the data directory. Also returns whether this node is the founder of its cluster.
 ///
@@ -54,19 +48,17 @@ pub async fn load_or_create(
         nonce,
         level: Level(1),
     };
-    let (cluster, node) = match &config.join {
-        None => {
+    let store_nonce = || identity::write(&*environment.disk, &config.data, &unfinished(ClusterId(0))).map_err(store);
+    let outcome = founding::enter(config, environment, listener, nonce, &store_nonce).await?;
+    let (cluster, node) = match outcome {
+        Outcome::Found => {
             let started = stored.map(|stored| stored.cluster).filter(|cluster| cluster.0 != 0);
             let cluster = started.unwrap_or_else(|| ClusterId(environment.chance.next_u64() | 1));
             // Store the cluster id before creating the log, so that a restart after a crash reuses it.
             identity::write(&*environment.disk, &config.data, &unfinished(cluster)).map_err(store)?;
             (cluster, NodeId(1))
         }
-        Some(address) => {
-            // Store the nonce before joining, so that a retry after a crash gets the same node id.
-            identity::write(&*environment.disk, &config.data, &unfinished(ClusterId(0))).map_err(store)?;
-            join(config, environment, listener, address, nonce).await?
-        }
+        Outcome::Joined(cluster, node) => (cluster, node),
     };
     // Create the log before the identity, so that an identity without a log always means that the log was lost.
     let identity = StoredIdentity {
@@ -75,7 +67,7 @@ pub async fn load_or_create(
     };
     log::begin(&*environment.disk, &config.data.join("log"), identity.into()).map_err(StartError::store)?;
     identity::write(&*environment.disk, &config.data, &identity).map_err(store)?;
-    Ok((identity, config.join.is_none()))
+    Ok((identity, matches!(outcome, Outcome::Found)))
 }
 
 /// Fails if a log exists without an identity. The log does not contain the node's nonce, so the identity cannot be
@@ -110,27 +102,42 @@ fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), 
     Ok(())
 }
 
-/// Verifies that the join address belongs to this node's cluster. A mismatch means that the wrong data directory was
-/// given. An unreachable address is not an error, because that member may no longer exist.
+/// Fails if members respond at the join addresses, but none of them belongs to this node's cluster. That means that the
+/// wrong data directory was given. An unreachable address is not an error, because that member may no longer exist.
 async fn check_cluster(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
     stored: StoredIdentity,
 ) -> Result<(), StartError> {
-    let Some(address) = &config.join else {
+    if config.join.is_empty() {
         return Ok(());
+    }
+    let foreign = parking_lot::Mutex::new(None);
+    let confirm = async |address: &String| {
+        let surveyed = survey_address(environment, address).await;
+        for (_, cluster) in surveyed.members() {
+            if cluster == stored.cluster {
+                return Ok(());
+            }
+            *foreign.lock() = Some((address.clone(), cluster));
+        }
+        Err(())
     };
-    let startup_listener = StartupListener::new(environment, stored.nonce);
-    let welcome = startup_listener.identify(listener, address).await;
-    let Some(welcome) = welcome.filter(|welcome| welcome.cluster != stored.cluster) else {
+    let mut confirmations = Vec::new();
+    for address in &config.join {
+        confirmations.push(Box::pin(confirm(address)));
+    }
+    let port = StartupListener::new(environment);
+    let is_confirmed = port.reject_during(listener, select_ok(confirmations)).await.is_ok();
+    let Some((address, cluster)) = foreign.lock().take().filter(|_| !is_confirmed) else {
         return Ok(());
     };
     Err(StartError::OtherCluster {
         data: config.data.clone(),
         found: format!("{:x}", stored.cluster.0),
-        address: address.clone(),
-        configured: format!("{:x}", welcome.cluster.0),
+        address,
+        configured: format!("{:x}", cluster.0),
     })
 }
 
@@ -146,7 +153,7 @@ pub async fn require_not_running(
     before: &str,
 ) -> Result<(), StartError> {
     // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
-    let startup_listener = StartupListener::new(environment, stored.nonce);
+    let startup_listener = StartupListener::new(environment);
     match startup_listener.identify(listener, before).await {
         Some(welcome) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
             Err(StartError::RunsElsewhere {
@@ -156,81 +163,5 @@ pub async fn require_not_running(
             })
         }
         Some(_) | None => Ok(()),
-    }
-}
-
-async fn join(
-    config: &Config,
-    environment: &Environment,
-    listener: &dyn Listener,
-    address: &str,
-    nonce: u64,
-) -> Result<(ClusterId, NodeId), StartError> {
-    let startup_listener = StartupListener::new(environment, nonce);
-    let asking = async {
-        let mut why = String::new();
-        for _ in 0..JOIN_ATTEMPTS {
-            match request_join(config, environment, &startup_listener, address, nonce).await {
-                Ok((cluster, node)) => {
-                    info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
-                    return Ok((cluster, node));
-                }
-                Err(_) if startup_listener.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
-                Err(error) if error.to_string() == why => {}
-                Err(error) => {
-                    why = error.to_string();
-                    warn!(address, reason = why, "cannot join the cluster yet; retrying");
-                }
-            }
-            environment.sleep(std::time::Duration::from_millis(500)).await;
-        }
-        Err(StartError::Join {
-            address: address.to_owned(),
-            reason: why,
-        })
-    };
-    startup_listener.reject_during(listener, asking).await
-}
-
-async fn request_join(
-    config: &Config,
-    environment: &Environment,
-    startup_listener: &StartupListener,
-    address: &str,
-    nonce: u64,
-) -> Result<(ClusterId, NodeId), CallFailure> {
-    let register = config.registration(nonce);
-    let send = async |flags: &[bool]| {
-        let connected = peer::connect(environment, address, &startup_listener.hello()).await;
-        let (mut stream, welcome) = connected.map_err(CallFailure::new)?;
-        let mut body = register.to_bytes();
-        flags.iter().for_each(|flag| flag.encode(&mut body));
-        let call = frames::exchange(&mut stream, Frame::new(Kind::Join, 1, body));
-        let reply = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
-        let reply = reply
-            .map_err(|_| CallFailure::new("the request timed out"))?
-            .map_err(CallFailure::new)?;
-        let reply = reply.ok_or_else(|| CallFailure::new("the connection was closed"))?;
-        Ok::<_, CallFailure>((welcome.cluster, reply))
-    };
-    // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces
-    // a lost member of the same name only if its name was set explicitly.
-    let mut response = None;
-    if config.named && config.name == UNNAMED {
-        // Releases before 0.3.0 reject a request with the `named` flag. It is then sent again without the flag.
-        response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Response);
-    }
-    let (cluster, reply) = match response {
-        Some(response) => response,
-        None if config.learner => send(&[true]).await?,
-        None => send(&[]).await?,
-    };
-    if reply.kind != Kind::Response {
-        return Err(CallFailure::new(String::from_utf8_lossy(&reply.body)));
-    }
-    match Proposed::from_bytes(&reply.body).map_err(CallFailure::new)? {
-        Proposed::Registered(node) => Ok((cluster, node)),
-        Proposed::Refused(reason) => Err(CallFailure::new(reason)),
-        Proposed::Done(_) => Err(CallFailure::new("the cluster did not assign a node id")),
     }
 }

@@ -1,5 +1,6 @@
 //! Starting and stopping a node.
 
+mod founding;
 pub(crate) mod identity;
 pub(crate) mod node;
 pub(crate) mod restore;

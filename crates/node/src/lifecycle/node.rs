@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use environment::channel::{mpsc, oneshot};
-use environment::{Environment, FileLock, Listener};
+use environment::{BoxFuture, Environment, FileLock, Listener};
 use host::Registry;
 use machine::{Cluster, Level, NodeId, RegisterNode};
 use parking_lot::Mutex;
@@ -25,6 +25,21 @@ use crate::storage::applier_message::ApplierMessage;
 use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 use crate::streams::retention::Retention;
 
+/// A function that decides whether a new cluster may be founded.
+pub type FoundingCheck = Arc<dyn Fn() -> BoxFuture<'static, Result<(), FoundingRefusal>> + Send + Sync>;
+
+/// A function that receives the reason why a starting node waits.
+pub type ReportWait = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// The reason why a [`FoundingCheck`] did not pass.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FoundingRefusal {
+    /// The node reports the message, and repeats the check.
+    Wait(String),
+    /// The start fails with the message.
+    Refuse(String),
+}
+
 /// The configuration of a node.
 pub struct Config {
     /// The node's human-readable name.
@@ -37,9 +52,15 @@ pub struct Config {
     pub http_address: String,
     /// The `HOST:PORT` that is advertised to Kafka clients, or empty if the node does not serve them.
     pub kafka_address: String,
-    /// The peer address of an existing member. A node without data joins that member's cluster, and a node that cannot
-    /// reach the others uses it for discovery. If `None`, a node without data creates a new cluster.
-    pub join: Option<String>,
+    /// The peer addresses of other nodes, and possibly of this one. A node without data joins their cluster, and a node
+    /// that cannot reach a majority uses them for discovery. If there are none, a node without data founds a cluster.
+    pub join: Vec<String>,
+    /// Whether `join` lists the founders, which found a cluster if all of them are empty.
+    pub bootstrap: bool,
+    /// The check that an empty node runs just before it founds a cluster.
+    pub founding_check: Option<FoundingCheck>,
+    /// The function that receives each new reason why an empty node waits.
+    pub report_wait: Option<ReportWait>,
     /// The node's failure zone, or empty if unspecified. Members in the same zone may fail together.
     pub zone: String,
     /// Whether the name was set explicitly, which allows the node to replace a member with the same name.
@@ -120,8 +141,8 @@ pub enum StartError {
     },
     /// The join address is the node's own address.
     #[error(
-        "--join refers to this node itself ({0}): specify the peer address of another member, or omit --join on \
-             the node that creates the cluster"
+        "--join refers to this node itself ({0}): add the peer address of another member. To create a cluster, \
+             omit --join or add --bootstrap"
     )]
     JoinsItself(String),
     /// The same node is already running at another address.
@@ -142,7 +163,10 @@ pub enum StartError {
     /// The node has been removed from the cluster.
     #[error("{0}")]
     Removed(String),
-    /// The cluster could not be joined.
+    /// The founding check did not allow a new cluster.
+    #[error("{0}")]
+    FoundingRefused(String),
+    /// The cluster kept rejecting this node.
     #[error(
         "could not join the cluster at {address}: {reason}; specify the peer address of a running member (--join): \
              `seachange status` lists them"

@@ -1,5 +1,5 @@
 //! Rediscovers the members when this node cannot reach a majority. If all members restart at new addresses, none of
-//! them knows where the others are. A node with a join address announces itself there, and learns the addresses of the
+//! them knows where the others are. A node with join addresses announces itself there, and learns the addresses of the
 //! other nodes that did the same.
 
 use std::collections::BTreeSet;
@@ -9,6 +9,7 @@ use tracing::info;
 
 use crate::background::StateWatch;
 use crate::peer::frames::{Dismissed, Hello};
+use crate::peer::seed::Seed;
 use crate::peer::{Peers, address_book};
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
@@ -18,7 +19,7 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks without a majority before discovery starts.
 const CHECKS_BEFORE_DISCOVERY: u32 = 3;
 
-pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lifecycle, join: Option<String>) {
+pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lifecycle, join: Vec<String>) {
     let mut alone = 0;
     while watch.pause(DISCOVERY_INTERVAL).await {
         // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
@@ -26,20 +27,26 @@ pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lif
         let is_connected = !watch.catalog().voters.is_empty() && clocks.sees_majority();
         alone = if is_connected { 0 } else { alone + 1 };
         if alone > CHECKS_BEFORE_DISCOVERY {
-            discover(&peers, &lifecycle, join.as_ref()).await;
+            discover(&peers, &lifecycle, &join).await;
         }
     }
 }
 
 /// Announces this node's address to every member that it can discover.
-async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: Option<&String>) {
+async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: &[String]) {
     let hello = Hello {
         peer_address: peers.own_address().to_owned(),
         level_max: peers.level_max(),
         ..Hello::new(peers.cluster(), peers.node())
     };
-    let announced = peers.address_book().into_values();
-    let mut addresses: Vec<String> = join.cloned().into_iter().chain(announced).collect();
+    let mut addresses = Vec::new();
+    for address in join {
+        match expand(peers, address, &hello).await {
+            Ok(expanded) => addresses.extend(expanded),
+            Err(Dismissed(reason)) => return lifecycle.removed(&reason),
+        }
+    }
+    addresses.extend(peers.address_book().into_values());
     let mut visited = BTreeSet::from([peers.own_address().to_owned()]);
     while let Some(address) = addresses.pop() {
         if !visited.insert(address.clone()) {
@@ -58,4 +65,23 @@ async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: Option<&String>) {
         }
         addresses.extend(response.known.into_values());
     }
+}
+
+/// Returns the addresses to visit for a join address. A name that stands for several nodes is not the address of any of
+/// them, so it is replaced by the addresses that those nodes know.
+async fn expand(peers: &Peers, address: &str, hello: &Hello) -> Result<Vec<String>, Dismissed> {
+    let seeds = Seed::resolve(peers.environment(), address).await.unwrap_or_default();
+    if seeds.len() < 2 {
+        return Ok(vec![address.to_owned()]);
+    }
+    let mut addresses = Vec::new();
+    for seed in seeds {
+        match address_book::query_seed(peers.environment(), &seed, hello).await {
+            // Release 0.1.0 reports no addresses.
+            Ok(response) if response.known.is_empty() => addresses.push(address.to_owned()),
+            Ok(response) => addresses.extend(response.known.into_values()),
+            Err(error) => Dismissed::of(&error).map_or(Ok(()), |reason| Err(Dismissed(reason)))?,
+        }
+    }
+    Ok(addresses)
 }

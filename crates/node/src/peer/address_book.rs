@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use environment::{Environment, timeout};
+use environment::{Environment, Stream, timeout};
 use machine::NodeId;
 use machine::log::codec::Codec;
 
-use super::frames::{self, Frame, Hello, Kind};
+use super::frames::{self, Frame, Hello, Kind, Welcome};
+use super::seed::Seed;
 use crate::limits::PEER_CALL_TIMEOUT;
 
 /// The result of querying a peer address.
@@ -25,15 +26,23 @@ pub struct AddressBook {
 /// # Errors
 /// Fails if the connection fails or the node rejects the hello.
 pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> io::Result<AddressBook> {
-    let (mut stream, welcome) = super::connect(environment, address, hello).await?;
+    Ok(ask(environment, super::connect(environment, address, hello).await?).await)
+}
+
+/// Like [`query`], but for one of the nodes behind a name.
+pub async fn query_seed(environment: &Environment, seed: &Seed, hello: &Hello) -> io::Result<AddressBook> {
+    Ok(ask(environment, seed.connect(environment, hello).await?).await)
+}
+
+async fn ask(environment: &Environment, (mut stream, welcome): (Box<dyn Stream>, Welcome)) -> AddressBook {
     let call = frames::exchange(&mut stream, Frame::new(Kind::AddressBook, 1, Vec::new()));
     let response = timeout(environment, PEER_CALL_TIMEOUT, call).await;
     let known = match response {
         Ok(Ok(Some(frame))) if frame.kind == Kind::Response => BTreeMap::from_bytes(&frame.body).ok(),
         _ => None,
     };
-    Ok(AddressBook {
+    AddressBook {
         node: welcome.node,
         known: known.unwrap_or_default(),
-    })
+    }
 }

@@ -13,6 +13,7 @@ use machine::log::codec::{self, Codec, Reader};
 use machine::{ClusterId, GroupId, LEVEL_MAX, Level, NodeId, record};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::empty_node::EmptyNode;
 use crate::limits::PEER_FRAME_BYTES_MAX;
 
 /// The first bytes of a peer connection.
@@ -79,7 +80,7 @@ pub enum Kind {
     AddressBook = 36,
     /// Like `Submit`, but also requests the leader's stage timings.
     SubmitTimed = 37,
-    /// A successful response.
+    /// A successful response. In response to a hello, it contains an [`EmptyNode`].
     Response = 100,
     /// An error response, whose body is the message.
     Failed = 101,
@@ -154,8 +155,7 @@ pub struct Hello {
     /// The highest level that the caller's binary supports.
     pub level_max: Level,
     /// The caller's current peer address, or empty if it does not announce one. The registered address may be stale,
-    /// and an unreachable node cannot register a new one. A node without an id sends a marker instead, by which it
-    /// recognizes its own connections.
+    /// and an unreachable node cannot register a new one. A node without an id sends a marker instead.
     pub peer_address: String,
 }
 
@@ -352,6 +352,10 @@ pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Resul
         Kind::Welcome => Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string())),
         Kind::Dismissal => Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason()))),
         Kind::Refusal => Err(invalid(reason())),
+        Kind::Response => match EmptyNode::from_bytes(&response.body) {
+            Ok(empty) => Err(io::Error::other(empty)),
+            Err(error) => Err(invalid(error.to_string())),
+        },
         _ => Err(invalid("the peer sent an unexpected response during the handshake")),
     }
 }

@@ -2,17 +2,19 @@
 
 pub mod address_book;
 pub mod caller;
+pub mod empty_node;
 pub mod frames;
 pub mod handshake;
 pub(crate) mod latency;
 pub mod messages;
+pub mod seed;
 pub mod startup_listener;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use environment::{Environment, Stream, timeout};
+use environment::{BoxFuture, Environment, Stream, timeout};
 use machine::limits::ADDRESS_BYTES_MAX;
 use machine::{ClusterId, Index, Level, NodeId};
 use parking_lot::Mutex;
@@ -283,8 +285,18 @@ pub async fn connect(
     address: &str,
     hello: &Hello,
 ) -> io::Result<(Box<dyn Stream>, frames::Welcome)> {
+    open(environment, address, environment.network.connect(address), hello).await
+}
+
+/// Awaits a connection to `address`, and performs the handshake.
+async fn open(
+    environment: &Environment,
+    address: &str,
+    connecting: BoxFuture<'_, io::Result<Box<dyn Stream>>>,
+    hello: &Hello,
+) -> io::Result<(Box<dyn Stream>, frames::Welcome)> {
     let slow = |what: &str| io::Error::new(io::ErrorKind::TimedOut, format!("{address} did not {what} in time"));
-    let mut stream = timeout(environment, PEER_CONNECT_TIMEOUT, environment.network.connect(address))
+    let mut stream = timeout(environment, PEER_CONNECT_TIMEOUT, connecting)
         .await
         .map_err(|_| slow("accept the connection"))??;
     let welcome = timeout(environment, PEER_HELLO_TIMEOUT, frames::handshake(&mut stream, hello))

@@ -1,24 +1,28 @@
-//! A temporary listener for the peer port of a starting node. It rejects all connections, and detects whether the node
-//! has connected to itself.
+//! A temporary listener for the peer port of a starting node. It rejects all connections. On a node without data, it also
+//! reports that node's status, and records the members that call.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use environment::channel::Semaphore;
 use environment::{Environment, Listener, Stream, timeout};
 use futures::future::{Either, select};
+use machine::limits::{ADDRESS_BYTES_MAX, NODES_MAX};
+use machine::log::codec::Codec;
 use machine::{ClusterId, NodeId};
+use parking_lot::Mutex;
 
-use super::frames::{self, Hello, Kind};
+use super::empty_node::{EMPTY_CALLER, EmptyNode};
+use super::frames::{self, Frame, Hello, Kind};
 use super::handshake::{read_hello, refuse};
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
 
 /// The rejection message that callers receive.
-const REFUSAL: &str = "this node is starting and does not accept requests yet: retry, or use another node";
+pub const REFUSAL: &str = "this node is starting and does not accept requests yet: retry, or use another node";
 /// Delay after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -26,40 +30,53 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct StartupListener {
     environment: Environment,
-    mark: String,
-    called_itself: Arc<AtomicBool>,
+    /// `None` if the node has data.
+    status: Arc<Mutex<Option<EmptyNode>>>,
+    /// The peer addresses of the members of any cluster that have called.
+    member_callers: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl StartupListener {
-    /// Creates the listener for the node with the given nonce.
-    pub fn new(environment: &Environment, nonce: u64) -> StartupListener {
+    /// Creates the listener for a node that has data.
+    pub fn new(environment: &Environment) -> StartupListener {
         StartupListener {
             environment: environment.clone(),
-            mark: format!("starting-{nonce:016x}"),
-            called_itself: Arc::default(),
+            status: Arc::default(),
+            member_callers: Arc::default(),
         }
     }
 
-    /// Returns a hello without a cluster or node id. Instead of an address, it contains a marker by which the node
-    /// recognizes its own connections.
-    pub fn hello(&self) -> Hello {
-        Hello {
-            peer_address: self.mark.clone(),
-            ..Hello::new(ClusterId(0), NodeId(0))
+    /// Creates the listener for a node without data.
+    pub fn of_empty_node(environment: &Environment, status: EmptyNode) -> StartupListener {
+        StartupListener {
+            status: Arc::new(Mutex::new(Some(status))),
+            ..StartupListener::new(environment)
         }
+    }
+
+    /// Sets the [`EmptyNode::nominee`] that callers receive.
+    pub fn nominate(&self, nominee: Option<u64>) {
+        if let Some(status) = &mut *self.status.lock() {
+            status.nominee = nominee;
+        }
+    }
+
+    /// Returns the peer addresses of the members of any cluster that have called.
+    pub fn member_callers(&self) -> Vec<String> {
+        self.member_callers.lock().iter().cloned().collect()
+    }
+
+    /// Removes an address from [`StartupListener::member_callers`].
+    pub fn forget_caller(&self, address: &str) {
+        self.member_callers.lock().remove(address);
     }
 
     /// Returns the identity of the node at `address`, if it accepts a handshake. Rejects incoming connections meanwhile.
     pub async fn identify(&self, listener: &dyn Listener, address: &str) -> Option<frames::Welcome> {
-        let hello = self.hello();
+        let hello = Hello::new(ClusterId(0), NodeId(0));
         let connecting = super::connect(&self.environment, address, &hello);
         let (_, welcome) = self.reject_during(listener, connecting).await.ok()?;
         Some(welcome)
-    }
-
-    /// Returns whether this node has received its own hello.
-    pub fn called_itself(&self) -> bool {
-        self.called_itself.load(Ordering::Acquire)
     }
 
     /// Runs `work`, and rejects all connections to `listener` until it completes.
@@ -94,10 +111,20 @@ impl StartupListener {
     async fn refuse_one(&self, stream: Box<dyn Stream>) -> io::Result<()> {
         let (mut stream, _) = self.environment.network.welcome(stream).await?;
         let hello = read_hello(&mut stream).await?;
-        if hello.node == NodeId(0) && hello.peer_address == self.mark {
-            self.called_itself.store(true, Ordering::Release);
+        self.record_member(&hello);
+        let status = self.status.lock().clone();
+        match status.filter(|_| hello.peer_address == EMPTY_CALLER) {
+            Some(status) => frames::write(&mut stream, &Frame::new(Kind::Response, 0, status.to_bytes())).await,
+            None => refuse(&mut stream, Kind::Refusal, REFUSAL).await,
         }
-        refuse(&mut stream, Kind::Refusal, REFUSAL).await
+    }
+
+    fn record_member(&self, hello: &Hello) {
+        let mut callers = self.member_callers.lock();
+        let has_address = (1..=ADDRESS_BYTES_MAX).contains(&hello.peer_address.len());
+        if hello.cluster != ClusterId(0) && has_address && callers.len() < NODES_MAX {
+            callers.insert(hello.peer_address.clone());
+        }
     }
 }
 
@@ -108,21 +135,35 @@ mod tests {
     use super::*;
     use crate::peer::connect;
 
-    #[tokio::test]
-    async fn rejects_callers_and_detects_self_connection() {
-        let environment = real::environment();
-        let listener = environment.network.bind("127.0.0.1:0").await.expect("a port");
+    async fn call(here: &StartupListener, cluster: u64, peer_address: &str) -> io::Error {
+        let listener = here.environment.network.bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().to_string();
-        let (here, other) = (
-            StartupListener::new(&environment, 7),
-            StartupListener::new(&environment, 8),
-        );
-        for (caller, itself) in [(&other, false), (&here, true)] {
-            let hello = caller.hello();
-            let called = here.reject_during(&*listener, connect(&environment, &address, &hello));
-            let error = called.await.err().expect("it is refused");
-            assert!(error.to_string().contains(REFUSAL), "{error}");
-            assert_eq!(here.called_itself(), itself);
-        }
+        let hello = Hello {
+            peer_address: peer_address.to_owned(),
+            ..Hello::new(ClusterId(cluster), NodeId(cluster))
+        };
+        let called = here.reject_during(&*listener, connect(&here.environment, &address, &hello));
+        called.await.err().expect("it is refused")
+    }
+
+    #[tokio::test]
+    async fn node_with_data_never_responds_as_empty() {
+        let here = StartupListener::new(&real::environment());
+        assert_eq!(call(&here, 0, EMPTY_CALLER).await.to_string(), REFUSAL);
+    }
+
+    #[tokio::test]
+    async fn empty_node_reports_status_and_records_members() {
+        let status = EmptyNode {
+            instance: 7,
+            founders: vec!["a:1".to_owned()],
+            nominee: Some(8),
+        };
+        let here = StartupListener::of_empty_node(&real::environment(), status.clone());
+        assert_eq!(EmptyNode::of(&call(&here, 0, EMPTY_CALLER).await), Some(status));
+        // A joining node of release 0.2.0 does not understand the status.
+        assert_eq!(call(&here, 0, "starting-01").await.to_string(), REFUSAL);
+        assert_eq!(call(&here, 5, "b:1").await.to_string(), REFUSAL);
+        assert_eq!(here.member_callers(), ["b:1"]);
     }
 }

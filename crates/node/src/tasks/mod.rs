@@ -46,8 +46,8 @@ pub struct TaskConfig {
     pub register: RegisterNode,
     /// The configured zone and Kafka address, and whether the node was named explicitly.
     pub attributes: MemberAttributes,
-    /// The configured peer address of a member.
-    pub join: Option<String>,
+    /// The configured peer addresses of members.
+    pub join: Vec<String>,
     pub options: MaintenanceOptions,
     pub retention: Retention,
     pub backup: Option<backup::Options>,

@@ -8,6 +8,7 @@ mod damage;
 mod every_file;
 mod expiry;
 mod forwarding;
+mod founding;
 mod full_disk;
 mod identity;
 mod leadership;

@@ -89,6 +89,8 @@ pub struct World {
     pub directory: TempDir,
     pub maintenance: MaintenanceOptions,
     pub log: LogOptions,
+    /// Adjusts the configuration of each node that starts.
+    pub configure: Box<dyn Fn(&mut Config) + Send + Sync>,
     /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
 }
@@ -110,6 +112,7 @@ impl World {
             directory: tempfile::tempdir().expect("a directory"),
             maintenance: MaintenanceOptions::default(),
             log: LogOptions::default(),
+            configure: Box::new(|_| ()),
             addresses: Mutex::default(),
         }
     }
@@ -194,13 +197,16 @@ impl World {
         let listener = self.listen(before.as_deref().unwrap_or("127.0.0.1:0")).await;
         let peer = listener.local_addr().to_string();
         self.addresses.lock().unwrap().insert(name.to_owned(), peer.clone());
-        let config = Config {
+        let mut config = Config {
             name: name.to_owned(),
             data: self.data(name),
             peer_address: peer.clone(),
             http_address: "127.0.0.1:1".to_owned(),
             kafka_address: String::new(),
-            join: join.map(|join| if join == ITSELF { peer.clone() } else { join.to_owned() }),
+            join: Vec::from_iter(join.map(|join| if join == ITSELF { peer.clone() } else { join.to_owned() })),
+            bootstrap: false,
+            founding_check: None,
+            report_wait: None,
             zone: String::new(),
             named: join.is_some() && !self.data(name).exists(),
             // Few tests need a learner, so the name selects it.
@@ -214,6 +220,7 @@ impl World {
             retention: Default::default(),
             backup: None,
         };
+        (self.configure)(&mut config);
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);

@@ -58,11 +58,11 @@ impl Arguments {
     /// # Errors
     /// The node could not start, or stopped because of a fatal error.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let settings = Settings::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
+        let settings = self.settings()?;
         let config = settings.config.clone();
         start_log(&config.log, config.log_json, &environment)?;
         raise_files_max();
-        if let DataState::Deleted = purge_if_removed(&config, &environment)? {
+        if !settings.options.founding.reuse_removed && purge_if_removed(&config, &environment)? == DataState::Deleted {
             return Ok(());
         }
         // The handlers are installed before the node starts, so that an early signal is not missed.
@@ -121,6 +121,15 @@ impl Arguments {
         }
         let remedy = "Fix the cause and restart the node. It resumes where it stopped.";
         Err(CliError::failed(format!("node {:?} stopped unexpectedly: {reason}", config.name), remedy).into())
+    }
+
+    fn settings(&self) -> Result<Settings, CliError> {
+        let settings = Settings::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
+        if let Some(flag) = settings.options.founding.flag_without_join(&settings.config) {
+            let remedy = "List the peer addresses of the cluster's nodes, as in --join HOST:PORT,HOST:PORT,HOST:PORT.";
+            return Err(CliError::usage(format!("{flag} requires --join"), remedy));
+        }
+        Ok(settings)
     }
 
     /// Prints the listening addresses. The write runs on its own thread, so a blocked or closed standard output does

@@ -11,10 +11,19 @@ use environment::Disk;
 ///
 /// The marker is kept after the data is deleted. Otherwise, the next start would find an empty directory and join as a
 /// new node.
-const MARKER_FILE: &str = "removed";
+pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 7] = ["identity", "notes", "fault", "log", "snapshots", "streams", "incoming"];
+const NODE_FILES: [&str; 8] = [
+    "identity",
+    "notes",
+    "fault",
+    "term-uncertain",
+    "log",
+    "snapshots",
+    "streams",
+    "incoming",
+];
 
 /// The state of a data directory at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,12 +49,7 @@ pub fn purge_if_expired(
     };
     let retention = retention.map(|retention| u64::try_from(retention.as_millis()).unwrap_or(u64::MAX));
     let is_over = retention.is_some_and(|retention| now_ms.saturating_sub(since) >= retention);
-    // Any other files do not belong to the node, and must not be deleted.
-    let is_nodes = |entry: &environment::Entry| {
-        let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
-        NODE_FILES.contains(&&*name) || name.starts_with("state")
-    };
-    let left: Vec<_> = disk.list(data)?.into_iter().filter(is_nodes).collect();
+    let left: Vec<_> = disk.list(data)?.into_iter().filter(is_node_file).collect();
     if !is_over && !left.is_empty() {
         return Ok(DataState::Present);
     }
@@ -58,6 +62,12 @@ pub fn purge_if_expired(
     }
     disk.sync_dir(data)?;
     Ok(DataState::Deleted)
+}
+
+/// Returns whether an entry of a data directory is part of the node's data. Other entries are never deleted or moved.
+pub(super) fn is_node_file(entry: &environment::Entry) -> bool {
+    let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
+    NODE_FILES.contains(&&*name) || name.starts_with("state")
 }
 
 /// Records that the node was removed at `now_ms`, unless a removal is already recorded.

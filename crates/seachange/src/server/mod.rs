@@ -6,9 +6,12 @@ pub mod config;
 pub mod departed;
 pub(crate) mod documents;
 pub(crate) mod gateway;
+mod launcher;
 pub mod metrics;
 pub mod owner;
+mod reuse;
 pub mod running;
+mod startup_probes;
 
 use std::path::PathBuf;
 
@@ -16,8 +19,8 @@ use environment::Environment;
 use host::NativeApplication;
 
 pub use crate::cli::log;
-use config::{Config, Flags};
-use running::Running;
+use config::{Flags, ServeFlags, Settings};
+use running::{Dependencies, Running};
 
 /// A node in your own binary, with your applications linked in.
 ///
@@ -84,7 +87,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the peer address of a member of the cluster to join. It is used if the data directory is new.
+    /// Sets the comma-separated peer addresses of the cluster to join. If the data directory is new, the start waits
+    /// until a member at one of them admits the node.
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.flags.join = Some(address.into());
         self
@@ -112,7 +116,11 @@ impl ServerBuilder {
     /// # Errors
     /// A setting is invalid, or the node cannot start.
     pub async fn start_in(self, environment: Environment) -> anyhow::Result<Running> {
-        let config = Config::load(&self.flags)?;
-        Ok(Running::start(config, environment, self.native).await?)
+        let settings = Settings::load(&ServeFlags {
+            base: self.flags,
+            ..ServeFlags::default()
+        })?;
+        let dependencies = Dependencies::real(&settings.config);
+        Ok(Running::start_with_settings(settings, environment, self.native, dependencies).await?)
     }
 }

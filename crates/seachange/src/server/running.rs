@@ -1,42 +1,24 @@
 //! Runs a node, and restarts it within the process to install a received snapshot or to repair corrupt data.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use environment::{Environment, timeout};
+use futures::future::{Either, select};
 use machine::{Body, Decision, Feature, PlanMembers};
 use node::ExitReason;
 use tracing::{info, warn};
 
-use super::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
+use super::assemble::{Assembled, Binary, Error};
 use super::config::{Address, Config, Options, Settings};
+pub use super::launcher::Dependencies;
+use super::launcher::Launcher;
 
-/// Maximum number of attempts for an in-process restart.
-const START_TRIES_MAX: u32 = 30;
-/// Pause between restart attempts.
-const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between attempts to confirm that the node is still a member.
+const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time limit for the cluster to remove a node that leaves permanently.
 const DEPARTURE_MAX: Duration = Duration::from_secs(30);
-
-/// A node's dependencies other than its environment.
-#[derive(Clone)]
-pub struct Dependencies {
-    /// Opens the node's state store.
-    pub state: OpenState,
-    /// Called each time the node starts serving.
-    pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
-}
-
-impl Dependencies {
-    pub(crate) fn real(config: &Config) -> Dependencies {
-        Dependencies {
-            state: real_state(config),
-            began: Arc::new(|_| ()),
-        }
-    }
-}
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `Dependencies`")]
@@ -44,14 +26,12 @@ pub use Dependencies as Over;
 
 /// A running node.
 pub struct Running {
-    config: Config,
-    options: Options,
-    environment: Environment,
-    binary: Binary,
-    dependencies: Dependencies,
+    launcher: Launcher,
     addresses: (SocketAddr, SocketAddr),
     node: Option<Assembled>,
     removed: bool,
+    /// Whether a leader has confirmed the node's membership since it started. It is tracked only with `--reuse-removed`.
+    was_member: bool,
 }
 
 impl Running {
@@ -97,34 +77,29 @@ impl Running {
         binary: impl Into<Binary>,
         dependencies: Dependencies,
     ) -> Result<Running, Error> {
-        let Settings { mut config, options } = settings;
-        let binary = binary.into();
-        let instance = assemble(
-            &config,
-            &options,
-            environment.clone(),
-            binary.clone(),
-            dependencies.state.clone(),
-        )
-        .await?;
-        (dependencies.began)(&instance);
-        let addresses = (instance.http_address(), instance.peer_address());
-        // If a free port was selected, the node must use the same port after a restart.
-        config.http = at_port(config.http, addresses.0);
-        config.peer = at_port(config.peer, addresses.1);
-        config.kafka = config
-            .kafka
-            .zip(instance.kafka_address())
-            .map(|(configured, real)| at_port(configured, real));
-        Ok(Running {
+        let Settings { config, options } = settings;
+        let mut launcher = Launcher {
             config,
             options,
             environment,
-            binary,
+            binary: binary.into(),
             dependencies,
+        };
+        let instance = launcher.start().await?;
+        (launcher.dependencies.began)(&instance);
+        let addresses = (instance.http_address(), instance.peer_address());
+        // If a free port was selected, the node must use the same port after a restart.
+        let config = &mut launcher.config;
+        config.http = at_port(config.http.clone(), addresses.0);
+        config.peer = at_port(config.peer.clone(), addresses.1);
+        let kafka = config.kafka.take().zip(instance.kafka_address());
+        config.kafka = kafka.map(|(configured, real)| at_port(configured, real));
+        Ok(Running {
+            launcher,
             addresses,
             node: Some(instance),
             removed: false,
+            was_member: false,
         })
     }
 
@@ -153,24 +128,39 @@ impl Running {
             let Some(instance) = &self.node else {
                 return "the node has already stopped".to_owned();
             };
-            let ending = instance.ended().await;
+            let may_reuse = self.launcher.options.founding.reuse_removed;
+            let ending = if may_reuse {
+                ended_noting_membership(instance, &self.launcher.environment, &mut self.was_member).await
+            } else {
+                instance.ended().await
+            };
             let Some(instance) = self.node.take() else {
                 continue;
             };
             instance.abandon().await;
-            let reason = match ending {
+            // A member that is removed while it runs must stay out. Otherwise it could never be removed.
+            let may_reuse = may_reuse && !self.was_member;
+            let (reason, restarted) = match ending {
                 ExitReason::Stop(reason) => return reason,
+                ExitReason::Removed(reason) if may_reuse => (reason, self.launcher.start_as_new_member().await),
                 ExitReason::Removed(reason) => {
                     self.removed = true;
                     return reason;
                 }
-                ExitReason::Restart(reason) => reason,
+                ExitReason::Restart(reason) => {
+                    warn!(reason, "restarting this node");
+                    match self.launcher.restart().await {
+                        Err(error) if may_reuse && error.removed().is_some() => {
+                            (reason, self.launcher.start_as_new_member().await)
+                        }
+                        restarted => (reason, restarted),
+                    }
+                }
             };
-            warn!(reason, "restarting this node");
-            match self.restart().await {
+            match restarted {
                 Ok(instance) => {
                     info!("this node is serving again");
-                    (self.dependencies.began)(&instance);
+                    (self.launcher.dependencies.began)(&instance);
                     self.node = Some(instance);
                 }
                 Err(error) => {
@@ -222,34 +212,9 @@ impl Running {
             Decision::Refused { reason, .. } => return Err(reason),
             _ => info!("leaving the cluster permanently"),
         }
-        let left = timeout(&self.environment, DEPARTURE_MAX, instance.ended()).await;
+        let left = timeout(&self.launcher.environment, DEPARTURE_MAX, instance.ended()).await;
         left.map(drop)
             .map_err(|_| "the cluster did not remove the node in time; the removal may still complete".to_owned())
-    }
-
-    /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
-    /// its files in use for a while.
-    async fn restart(&self) -> Result<Assembled, Error> {
-        let mut tries = 1;
-        loop {
-            let state = self.dependencies.state.clone();
-            match assemble(
-                &self.config,
-                &self.options,
-                self.environment.clone(),
-                self.binary.clone(),
-                state,
-            )
-            .await
-            {
-                Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
-                    warn!(%error, "cannot restart this node yet");
-                    tries += 1;
-                    self.environment.sleep(RESTART_INTERVAL).await;
-                }
-                started => return started,
-            }
-        }
     }
 
     /// Makes the readiness check fail while the node continues to serve. Returns `true` if there are other nodes that
@@ -263,6 +228,21 @@ impl Running {
         if let Some(instance) = self.node {
             instance.shutdown().await;
         }
+    }
+}
+
+/// Waits until the instance ends. Sets `was_member` if a leader serves it a read index, which no removed node gets.
+async fn ended_noting_membership(instance: &Assembled, environment: &Environment, was_member: &mut bool) -> ExitReason {
+    let cluster = instance.node().cluster();
+    let confirming = async {
+        while !*was_member && cluster.fresh().await.is_err() {
+            environment.sleep(MEMBERSHIP_POLL_INTERVAL).await;
+        }
+        *was_member = true;
+    };
+    match select(std::pin::pin!(instance.ended()), std::pin::pin!(confirming)).await {
+        Either::Left((reason, _)) => reason,
+        Either::Right(((), ended)) => ended.await,
     }
 }
 

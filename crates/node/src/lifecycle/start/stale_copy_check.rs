@@ -114,7 +114,7 @@ pub async fn check(
             environment.sleep(STALE_COPY_CHECK_TIMEOUT).await;
         }
     };
-    let is_copy = StartupListener::new(environment, identity.nonce)
+    let is_copy = StartupListener::new(environment)
         .reject_during(listener, gathering)
         .await?;
 

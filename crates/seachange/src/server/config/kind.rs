@@ -66,6 +66,39 @@ impl Kind for Text {
     }
 }
 
+/// A comma-separated list. The configuration file may also give it as an array of strings.
+pub struct List;
+
+impl Kind for List {
+    type Value = String;
+    const VALUE_NAME: &'static str = "LIST";
+
+    fn with_parser(argument: Arg) -> Arg {
+        argument
+    }
+
+    fn parse(text: &str) -> Option<String> {
+        Text::parse(text)
+    }
+
+    fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged, expecting = "expected a string or an array of strings")]
+        enum Written {
+            Text(String),
+            Array(Vec<String>),
+        }
+        Ok(Some(match Written::deserialize(deserializer)? {
+            Written::Text(text) => text,
+            Written::Array(items) => items.join(","),
+        }))
+    }
+
+    fn normalize(value: &String) -> Option<String> {
+        Text::normalize(value)
+    }
+}
+
 /// A path. A leading `~/` is expanded.
 pub struct File;
 

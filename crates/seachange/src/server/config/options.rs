@@ -1,7 +1,7 @@
 //! The settings that release 0.2.0 did not have. [`Config`] and [`Flags`] are released, and cannot gain fields.
 
 use super::backup::{Backup, BackupFlags};
-use super::founding::{Founding, FoundingFlags};
+use super::founding::{Founding, FoundingFlags, resolve_with_join_list};
 use super::identity::{Identity, IdentityFlags};
 use super::setting::{self, Source as _, settings};
 use super::{Config, Error, Flags, file, read};
@@ -61,7 +61,7 @@ impl Settings {
             Some(path) => read(path, file::parse_all)?,
             None => ServeFlags::default(),
         };
-        let settings = flags.or(&file).resolve()?;
+        let settings = resolve_with_join_list(flags.or(&file))?;
         settings.config.check()?;
         Ok(settings)
     }

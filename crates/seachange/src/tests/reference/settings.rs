@@ -8,7 +8,10 @@ use crate::server::config::declared_settings;
 /// The remaining flags are in the table "general".
 const NODE_SECTIONS: &Sections = &[
     ("network", "http peer kafka advertise- allowed-hosts drain-delay"),
-    ("membership", "join learner leave zone keep-removed-hours"),
+    (
+        "membership",
+        "join bootstrap reuse-removed learner leave zone keep-removed-hours",
+    ),
     ("security", "ca certificate peer-names jwt- insecure-network"),
     ("logging", "log slow-command-ms trace- otlp-"),
     ("backup", "backup-"),

@@ -1,0 +1,84 @@
+//! The server on the client port of a node that is still starting. It responds to health checks, and rejects all other
+//! requests as unavailable.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use client::wire::{Code, Health, HealthCode, Readiness};
+use environment::{BoxFuture, Environment, Listener, Stream};
+
+use crate::authenticator::{AuthOptions, TransportInfo};
+use crate::cluster::status::{NO_STORE, alive};
+use crate::codes::ApiError;
+use crate::frames::handshake::FramedConnection;
+use crate::limits::Limits;
+use crate::server::connection::{Backend, ConnectionContext};
+use crate::server::error::ConnectionError;
+use crate::server::listener::{self, EdgeHandle, Server};
+
+/// Starts accepting connections, and continues until the returned handle is drained. `reason` returns what the node is
+/// currently waiting for.
+pub fn serve(
+    environment: Environment,
+    listener: Box<dyn Listener>,
+    auth: &AuthOptions,
+    reason: impl Fn() -> String + Send + Sync + 'static,
+) -> EdgeHandle {
+    let server = Server::new(environment, Limits::default(), auth, String::new());
+    let handle = server.handle(listener.local_addr());
+    let starting = Arc::new(Starting {
+        server: server.clone(),
+        reason: Box::new(reason),
+    });
+    let routes = axum::Router::new()
+        .route("/healthz", get(alive))
+        .route("/readyz", get(not_ready))
+        .fallback(reject)
+        .with_state(starting.clone());
+    listener::accept(&ConnectionContext::new(server, routes, starting), listener, None);
+    handle
+}
+
+struct Starting {
+    server: Arc<Server>,
+    reason: Box<dyn Fn() -> String + Send + Sync>,
+}
+
+impl Starting {
+    fn unavailable(&self) -> ApiError {
+        let detail = format!("the request had no effect, because {}", (self.reason)());
+        ApiError::new(Code::Unavailable, detail)
+    }
+}
+
+impl Backend for Starting {
+    fn requires_credentials(&self) -> bool {
+        self.server.security.is_strict
+    }
+
+    fn serve_frames(&self, stream: Box<dyn Stream>, _: TransportInfo) -> BoxFuture<'_, Result<(), ConnectionError>> {
+        Box::pin(async move {
+            let reject = |_| ready(Err(self.unavailable()));
+            FramedConnection::accept(&self.server, stream, reject).await.map(drop)
+        })
+    }
+}
+
+async fn not_ready(State(starting): State<Arc<Starting>>) -> Response {
+    let health = Health {
+        ok: false,
+        reason: Some((starting.reason)()),
+        leader: Some(false),
+    };
+    let readiness = Readiness::new(health, Some(HealthCode::MemberNotReady));
+    (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(readiness)).into_response()
+}
+
+async fn reject(State(starting): State<Arc<Starting>>) -> Response {
+    starting.unavailable().into_response()
+}

@@ -1,0 +1,96 @@
+//! The requests with which an empty node becomes a member.
+
+use environment::{Environment, Stream, timeout};
+use futures::future::select_ok;
+use machine::log::codec::Codec;
+use machine::{ClusterId, NodeId, UNNAMED};
+
+use super::survey::hello;
+use crate::lifecycle::node::Config;
+use crate::limits::PEER_CALL_TIMEOUT;
+use crate::peer;
+use crate::peer::frames::{self, CallFailure, Frame, Kind};
+use crate::peer::messages::Proposed;
+use crate::peer::seed::Seed;
+
+/// Returns the first of `members` that has a leader whose quorum responds. `members` must not be empty.
+pub async fn with_quorum<'a>(
+    environment: &Environment,
+    members: &[(&'a Seed, ClusterId)],
+) -> Option<(&'a Seed, ClusterId)> {
+    let checks = members
+        .iter()
+        .map(|member| Box::pin(async move { confirm_quorum(environment, member.0).await.map(|()| *member) }));
+    select_ok(checks).await.ok().map(|(member, _)| member)
+}
+
+/// Succeeds if the member's leader serves a read index. That the member names a leader is not enough: it assumes the
+/// last leader until another is elected.
+async fn confirm_quorum(environment: &Environment, seed: &Seed) -> Result<(), CallFailure> {
+    let (mut stream, _) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
+    let leader = exchange(environment, &mut stream, Kind::LeaderAddress, Vec::new()).await?;
+    // A leader names no other leader.
+    if leader.kind == Kind::Response {
+        let address = String::from_bytes(&leader.body).map_err(CallFailure::new)?;
+        let connected = peer::connect(environment, &address, &hello()).await;
+        (stream, _) = connected.map_err(CallFailure::new)?;
+    }
+    body_of(exchange(environment, &mut stream, Kind::ReadIndex, Vec::new()).await?).map(drop)
+}
+
+/// Registers this node through the member `seed` of `cluster`, and returns the assigned id.
+pub async fn register(
+    config: &Config,
+    environment: &Environment,
+    (seed, cluster): (&Seed, ClusterId),
+    nonce: u64,
+) -> Result<NodeId, CallFailure> {
+    let register = config.registration(nonce);
+    let send = async |flags: &[bool]| {
+        let (mut stream, welcome) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
+        if welcome.cluster != cluster {
+            return Err(CallFailure::new("the address now belongs to another cluster"));
+        }
+        let mut body = register.to_bytes();
+        flags.iter().for_each(|flag| flag.encode(&mut body));
+        exchange(environment, &mut stream, Kind::Join, body).await
+    };
+    // Send the `named` flag only with the default name, because any other name is known to be explicit. A node replaces
+    // a lost member of the same name only if its name was set explicitly.
+    let mut response = None;
+    if config.named && config.name == UNNAMED {
+        // Releases before 0.3.0 reject a request with the `named` flag. It is then sent again without the flag.
+        response = Some(send(&[config.learner, true]).await?).filter(|reply| reply.kind == Kind::Response);
+    }
+    let reply = match response {
+        Some(response) => response,
+        None if config.learner => send(&[true]).await?,
+        None => send(&[]).await?,
+    };
+    match Proposed::from_bytes(&body_of(reply)?).map_err(CallFailure::new)? {
+        Proposed::Registered(node) => Ok(node),
+        Proposed::Refused(reason) => Err(CallFailure::new(reason)),
+        Proposed::Done(_) => Err(CallFailure::new("the cluster did not assign a node id")),
+    }
+}
+
+async fn exchange(
+    environment: &Environment,
+    stream: &mut Box<dyn Stream>,
+    kind: Kind,
+    body: Vec<u8>,
+) -> Result<Frame, CallFailure> {
+    let call = frames::exchange(stream, Frame::new(kind, 1, body));
+    let reply = timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    let reply = reply.map_err(|_| CallFailure::new("the request timed out"))?;
+    let reply = reply.map_err(CallFailure::new)?;
+    reply.ok_or_else(|| CallFailure::new("the connection was closed"))
+}
+
+fn body_of(reply: Frame) -> Result<bytes::Bytes, CallFailure> {
+    if reply.kind == Kind::Response {
+        Ok(reply.body)
+    } else {
+        Err(CallFailure::new(String::from_utf8_lossy(&reply.body)))
+    }
+}

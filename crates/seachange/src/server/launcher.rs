@@ -1,0 +1,153 @@
+//! Starts the instances of a node: the first, those after an in-process restart, and that of a new member in the data
+//! directory of a removed one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::Environment;
+use node::StartError;
+use tracing::warn;
+
+use super::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
+use super::config::{Config, Options};
+use super::reuse;
+
+/// Maximum number of attempts for an in-process restart.
+const START_TRIES_MAX: u32 = 30;
+/// Pause between restart attempts.
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node's dependencies other than its environment.
+#[derive(Clone)]
+pub struct Dependencies {
+    /// Opens the node's state store.
+    pub state: OpenState,
+    /// Called each time the node starts serving.
+    pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
+}
+
+impl Dependencies {
+    pub(crate) fn real(config: &Config) -> Dependencies {
+        Dependencies {
+            state: real_state(config),
+            began: Arc::new(|_| ()),
+        }
+    }
+}
+
+/// Everything that is needed to start an instance of the node.
+pub(super) struct Launcher {
+    pub config: Config,
+    pub options: Options,
+    pub environment: Environment,
+    pub binary: Binary,
+    pub dependencies: Dependencies,
+}
+
+impl Launcher {
+    pub async fn start(&self) -> Result<Assembled, Error> {
+        if !self.options.founding.reuse_removed {
+            return self.assemble().await;
+        }
+        if reuse::is_pending(&*self.environment.disk, &self.config.data).map_err(|error| self.disk_error(&error))? {
+            self.set_aside()?;
+        }
+        match self.assemble().await {
+            Err(error) if error.removed().is_some() => self.start_as_new_member().await,
+            started => started,
+        }
+    }
+
+    async fn assemble(&self) -> Result<Assembled, Error> {
+        let (disk, data) = (&*self.environment.disk, &self.config.data);
+        let mut options = self.options.clone();
+        if options.founding.bootstrap && reuse::has_old_data(disk, data).map_err(|error| self.disk_error(&error))? {
+            options.founding.bootstrap = false;
+        }
+        let (environment, state) = (self.environment.clone(), self.dependencies.state.clone());
+        let instance = Box::pin(assemble(
+            &self.config,
+            &options,
+            environment,
+            self.binary.clone(),
+            state,
+        ))
+        .await?;
+        if let Some(retention) = self.config.keep_removed
+            && let Err(error) = reuse::purge_expired(disk, data, retention, self.environment.clock.wall_ms())
+        {
+            warn!(%error, "the data of a removed member must be deleted manually");
+        }
+        Ok(instance)
+    }
+
+    /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
+    /// its files in use for a while.
+    pub async fn restart(&self) -> Result<Assembled, Error> {
+        let mut tries = 1;
+        loop {
+            match self.assemble().await {
+                Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
+                    warn!(%error, "cannot restart this node yet");
+                    tries += 1;
+                    self.environment.sleep(RESTART_INTERVAL).await;
+                }
+                started => return started,
+            }
+        }
+    }
+
+    pub async fn start_as_new_member(&self) -> Result<Assembled, Error> {
+        self.wait_for_state_to_close().await?;
+        self.set_aside()?;
+        self.restart().await
+    }
+
+    /// Waits until the previous instance has closed its state store, by opening it. The storage engine addresses its
+    /// files by path, so after the move it could otherwise alter those of the new member.
+    async fn wait_for_state_to_close(&self) -> Result<(), Error> {
+        let entries = self.environment.disk.list(&self.config.data);
+        let mut states = entries.map_err(|error| self.disk_error(&error))?;
+        states.retain(|entry| {
+            entry.is_dir
+                && entry
+                    .path
+                    .file_name()
+                    .is_some_and(|name| name.as_encoded_bytes().starts_with(b"state"))
+        });
+        for state in states {
+            let mut tries = 1;
+            while let Err(error @ store::state::Error::Store { .. }) = (self.dependencies.state)(&state.path).map(drop)
+            {
+                if tries == START_TRIES_MAX {
+                    return Err(self.disk_error(&error));
+                }
+                tries += 1;
+                self.environment.sleep(RESTART_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    fn set_aside(&self) -> Result<(), Error> {
+        let moved = reuse::set_aside(
+            &*self.environment.disk,
+            &self.config.data,
+            self.environment.clock.wall_ms(),
+        );
+        let old_data = moved.map_err(|error| match error.kind() {
+            std::io::ErrorKind::WouldBlock => StartError::InUse(self.config.data.clone()).into(),
+            _ => self.disk_error(&error),
+        })?;
+        warn!(
+            old_data = %old_data.display(),
+            "the data directory belonged to a removed member: its data was set aside, and this node joins as a new member"
+        );
+        Ok(())
+    }
+
+    fn disk_error(&self, error: &dyn std::fmt::Display) -> Error {
+        let data = self.config.data.display();
+        StartError::Store(format!("cannot prepare the data directory {data}: {error}")).into()
+    }
+}
