@@ -13,7 +13,7 @@ use machine::{Cluster, LEVEL_MAX, Level, Status};
 use node::StartError;
 use parking_lot::Mutex;
 use seachange::server::assemble::{self, Assembled, Binary};
-use seachange::server::config::{Config, Flags};
+use seachange::server::config::{Config, Flags, Options, Settings};
 use seachange::server::running::{Dependencies, Running};
 use store::log::Log;
 use store::state::Backend;
@@ -123,6 +123,7 @@ pub struct Machine {
     last_exit: Option<String>,
     stop: Arc<Notify>,
     config: Config,
+    options: Options,
     rng: Rng,
 }
 
@@ -153,7 +154,10 @@ impl Fleet {
         let level_max = script.level.map_or(LEVEL_MAX, Level);
         let machines = (1..=nodes + script.second_nodes).map(|number| {
             let founder = if number <= nodes { FIRST } else { nodes + 1 };
-            let machine = Machine::new(world, &rng, number, founder, sizes)?;
+            let mut machine = Machine::new(world, &rng, number, founder, sizes)?;
+            if script.founders > 0 && founder == FIRST {
+                machine.set_founders(script.founders)?;
+            }
             Ok(Machine { level_max, ..machine })
         });
         Ok(Fleet {
@@ -222,7 +226,10 @@ impl Fleet {
                 snapshot_log_bytes_min: 32 << 10,
             });
         let process = process(
-            machine.config.clone(),
+            Settings {
+                config: machine.config.clone(),
+                options: machine.options.clone(),
+            },
             Binary {
                 native,
                 level_max,
@@ -385,8 +392,24 @@ impl Machine {
             last_exit: None,
             stop: Arc::new(Notify::new()),
             config,
+            options: Options::default(),
             rng: rng.split(2),
         })
+    }
+
+    /// Configures `--bootstrap`, with the first `count` machines in `--join`.
+    fn set_founders(&mut self, count: Number) -> anyhow::Result<()> {
+        let mut founders = (FIRST..=count).map(|number| Host(number).address(PEER_PORT).to_string().parse());
+        self.config.join = founders.next().transpose()?;
+        self.options.founding.further_addresses = founders.collect::<Result<_, _>>()?;
+        self.options.founding.bootstrap = true;
+        Ok(())
+    }
+
+    /// Returns whether the node runs with `--bootstrap`.
+    #[must_use]
+    pub fn bootstraps(&self) -> bool {
+        self.options.founding.bootstrap
     }
 
     /// Returns the node's cluster handle, if it is serving.
@@ -467,7 +490,7 @@ pub fn data() -> PathBuf {
 
 /// The main function of a node's process. It behaves like `seachange serve`, but uses a different state store.
 async fn process(
-    config: Config,
+    settings: Settings,
     binary: Binary,
     environment: Environment,
     observed: Arc<Mutex<Observed>>,
@@ -492,7 +515,7 @@ async fn process(
         began: Arc::new(began),
     };
     let started = select_biased! {
-        started = Running::start_with(config, environment, binary, over).fuse() => started,
+        started = Running::start_with_settings(settings, environment, binary, over).fuse() => started,
         () = stop.notified().fuse() => {
             observed.lock().ended = Some(Exit::Requested);
             return;

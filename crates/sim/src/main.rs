@@ -145,6 +145,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::General => "",
         Suite::Migration => " --suite migration",
         Suite::Backup => " --suite backup",
+        Suite::Founding => " --suite founding",
     };
     let report_progress = |seed: u64, failure: &str| {
         println!("seed {seed}: {failure}\n  cargo run --release -p sim --{suite} --seed {seed}");

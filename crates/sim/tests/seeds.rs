@@ -54,6 +54,18 @@ fn backups_restore_production_states() {
 }
 
 #[test]
+fn identical_nodes_form_one_cluster() {
+    let scripts = [1, 2, 3, 4].map(|seed| Suite::Founding.plan(seed));
+    let shapes = scripts.each_ref().map(|script| (script.nodes, script.founders));
+    assert!([(3, 3), (5, 3), (5, 5)].iter().all(|shape| shapes.contains(shape)));
+    for (script, report) in scripts.iter().zip(run_all(&scripts).expect("runs")) {
+        if let (Some(violation), seed) = (report.violation, script.seed) {
+            panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite founding --seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn same_seed_produces_identical_trace() {
     for seed in [2, 5] {
         let (one, other) = (run_isolated(&plan(seed), true), run_isolated(&plan(seed), true));

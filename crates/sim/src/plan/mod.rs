@@ -7,6 +7,7 @@ mod backups;
 mod clocks;
 mod episodes;
 mod faults;
+mod founding;
 mod migrations;
 mod recoveries;
 mod takeovers;
@@ -27,6 +28,8 @@ pub enum Suite {
     Migration,
     /// The general plans for one cluster, with a continuous backup to a faulty bucket
     Backup,
+    /// Nodes with identical configuration that found a cluster under faults, and then lose their disks
+    Founding,
 }
 
 impl Suite {
@@ -37,6 +40,7 @@ impl Suite {
             Suite::General => plan(seed),
             Suite::Migration => migrations::plan(seed),
             Suite::Backup => backups::plan(seed),
+            Suite::Founding => founding::plan(seed),
         }
     }
 }
@@ -140,6 +144,7 @@ impl Plan {
             seed,
             nodes,
             second_nodes,
+            founders: 0,
             level,
             clients,
             rest_ms,

@@ -42,6 +42,9 @@ pub struct Script {
     /// The number of nodes in the second cluster, which may take over. They are numbered after the nodes of the first
     /// cluster.
     pub second_nodes: Number,
+    /// The number of founders. If it is not 0, every node has the same configuration, with `--bootstrap` and the first
+    /// nodes in `--join`. The statements before [`Statement::SetUp`] then run while the cluster forms.
+    pub founders: Number,
     /// The highest level that the initial binaries support. `None` means every level of this build.
     pub level: Option<u16>,
     /// The number of clients that send requests.
@@ -73,6 +76,9 @@ pub enum Statement {
     Await(Event, Nanos),
     /// Prints a report, and compares it with the recorded lines.
     Show(Topic, Vec<String>),
+    /// Ends the founding phase of a script with founders: clears all faults, starts every node, and sets up the
+    /// applications and clients.
+    SetUp,
     /// A comment.
     Comment(String),
 }
@@ -115,6 +121,8 @@ pub enum Topic {
     Parked,
     /// The processes that have exited on their own, with their reasons.
     Stopped,
+    /// The processes that are running but not serving, with their last warnings.
+    Waiting,
     /// The stage and blockers of the application's latest change.
     Change(String),
     /// Whether each stream is complete on each node.
@@ -144,6 +152,7 @@ impl Default for Script {
             seed: 1,
             nodes: 3,
             second_nodes: 0,
+            founders: 0,
             level: None,
             clients: 3,
             rest_ms: 200,

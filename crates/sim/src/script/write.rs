@@ -39,6 +39,7 @@ impl fmt::Display for Topic {
             Topic::Versions => out.write_str("versions"),
             Topic::Parked => out.write_str("parked"),
             Topic::Stopped => out.write_str("stopped"),
+            Topic::Waiting => out.write_str("waiting"),
             Topic::Change(name) => write!(out, "change {name}"),
             Topic::Streams => out.write_str("streams"),
             Topic::Leader => out.write_str("leader"),
@@ -65,6 +66,7 @@ impl fmt::Display for Statement {
                 write!(out, "show {topic}")?;
                 lines.iter().try_for_each(|line| write!(out, "\n  {line}"))
             }
+            Statement::SetUp => out.write_str("set-up"),
             Statement::Comment(text) => write!(out, "#{text}"),
         }
     }
@@ -78,6 +80,9 @@ impl fmt::Display for Script {
         writeln!(out, "seed {}\nnodes {}", self.seed, self.nodes)?;
         if self.second_nodes > 0 {
             writeln!(out, "beside {}", self.second_nodes)?;
+        }
+        if self.founders > 0 {
+            writeln!(out, "founders {}", self.founders)?;
         }
         if let Some(level) = self.level {
             writeln!(out, "level {level}")?;
