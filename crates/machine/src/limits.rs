@@ -20,6 +20,12 @@ pub const PRINCIPAL_BYTES_MAX: usize = 256;
 pub const CALLER_BYTES_MAX: usize = 8 << 10;
 /// The maximum size of the certificate authorities that a cluster trusts in addition to those in its nodes' files.
 pub const SECURITY_BYTES_MAX: usize = 64 << 10;
+/// The maximum number of revoked certificates.
+pub const REVOKED_CERTIFICATES_MAX: usize = 1000;
+/// The maximum number of names that are admitted to join a cluster.
+pub const ADMITTED_NAMES_MAX: usize = 256;
+/// The maximum length of the description of a node's continuous backup settings.
+pub const BACKUP_DESCRIPTION_BYTES_MAX: usize = 2048;
 /// The maximum size of a cluster's access control configuration.
 pub const ACCESS_BYTES_MAX: usize = 1 << 20;
 /// The period of log time within which a majority of the voters must each receive a report from their owner that the

@@ -7,6 +7,8 @@ use bytes::Bytes;
 
 use crate::apps::{self, conversion, gc, rehearsal, verification};
 use crate::change::{dispatch, level};
+use crate::members::admission;
+use crate::security::{backups, certificates};
 use crate::state::machine::{Machine, World};
 use crate::state::system::MODULE_TABLE;
 use crate::{
@@ -34,8 +36,13 @@ impl Machine {
             Body::ProceedWithout(requested) => apps::go_on_without(self.catalog_mut(), index, time, requested),
             Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
             Body::ChangeSetting(requested) => change(self.catalog_mut(), index, &requested),
-            Body::RegisterNode(node) => crate::members::register(self.catalog_mut(), node),
-            Body::Tick => Decision::Done { index },
+            Body::RegisterNode(node) => admission::register_uncertified(self.catalog_mut(), node),
+            Body::JoinNode(request) => admission::join(self.catalog_mut(), request),
+            Body::ChangeAdmission(request) => admission::change(self.catalog_mut(), index, request),
+            Body::ChangeRevocation(request) => certificates::change(self.catalog_mut(), index, time, request),
+            Body::ReportCertificate(report) => certificates::report(self.catalog_mut(), index, report),
+            Body::ReportBackupConfiguration(report) => backups::report(self.catalog_mut(), index, report),
+            Body::Tick | Body::RequestBackup(_) => Decision::Done { index },
             Body::RaiseLevel(level) => level::raise(self.catalog_mut(), index, time, with_all_members(level)),
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
             Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),

@@ -58,7 +58,9 @@ impl Machine {
         self.advance_time(entry.time);
         self.revert_overdue(index);
         self.follow_expiry_rules(index, world)?;
-        let audit_record = by.as_ref().and_then(|_| self.audit_record(&body));
+        let reporter = self.catalog.backup_reporter(&body);
+        let audited = by.as_ref().or(reporter.as_ref());
+        let audit_record = audited.and_then(|_| self.audit_record(&body));
         let refusal = by.as_ref().and_then(|by| self.check_permission(by, &body));
         let may_archive = archive::follows(&body);
         let decision = match refusal.or_else(|| self.not_serving(&body)) {
@@ -77,7 +79,7 @@ impl Machine {
         self.has_incoming_migration = self.catalog.importing_applications().next().is_some();
         self.trail.clear();
         index.encode(&mut self.trail);
-        if let (Some(by), Some(audit_record)) = (&by, audit_record) {
+        if let (Some(by), Some(audit_record)) = (audited, audit_record) {
             self.write_audit(index, by, &audit_record.with_outcome(&decision), world.txn);
         }
         self.position.digest.chain(&self.trail);

@@ -4,6 +4,7 @@
 //! configuration in one joint-consensus step, however many voters differ. The entry with the new configuration
 //! completes the change. Removed members are deleted from the catalog, and their ids are never reused.
 
+pub(crate) mod admission;
 mod attributes;
 mod fault_tolerance;
 pub(crate) mod model;
@@ -23,7 +24,7 @@ use model::{MemberAttributes, MembershipOptions, PlanDirection, PlanMembers, Rec
 pub(crate) use attributes::update_member;
 pub use fault_tolerance::may_fail;
 pub(crate) use recovery::recover;
-pub(crate) use registration::{found, register};
+pub(crate) use registration::found;
 
 /// The default node name. A node with this name does not implicitly replace a member with the same name.
 pub const UNNAMED: &str = "a";
@@ -176,10 +177,10 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     let (new, old) = (&roster.after - &roster.before, &roster.before - &roster.after);
     let gone = &(&old - &options.demoted) | &options.dropped;
     let options = std::mem::take(&mut catalog.cluster.members.options);
-    let is_gone = |node: &NodeId| gone.contains(node) && !catalog.learners.contains(node);
-    catalog.cluster.nodes.retain(|node, _| !is_gone(node));
+    let gone = &gone - &catalog.learners;
+    catalog.unregister(gone.iter().copied());
     let notes = &mut catalog.cluster.members.attributes;
-    notes.retain(|node, _| !is_gone(node));
+    notes.retain(|node, _| !gone.contains(node));
     for node in &options.demoted {
         notes.entry(*node).or_default().learner = true;
     }

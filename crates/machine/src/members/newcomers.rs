@@ -40,6 +40,9 @@ pub(super) fn check(catalog: &Catalog, options: &MembershipOptions) -> Result<()
         if !names.insert(name) {
             return Err(format!("a member named {name:?} already exists"));
         }
+        if let Some(reason) = catalog.admission_refusal(name) {
+            return Err(reason);
+        }
     }
     Ok(())
 }

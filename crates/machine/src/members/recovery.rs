@@ -8,7 +8,7 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
         lifecycle::end(catalog, id, Stage::Aborted);
         catalog.record_event(id, (index, time), ChangeEventKind::Aborted);
     }
-    catalog.cluster.nodes.retain(|node, _| !how.dead.contains(node));
+    catalog.unregister(how.dead.iter().copied());
     // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;

@@ -1,6 +1,6 @@
 //! Node registration: nodes report their names and addresses, and receive their ids.
 
-use super::{newcomers, recovery};
+use super::{admission, newcomers, recovery};
 use crate::state::system::TABLE_FIRST;
 use crate::{Body, Catalog, Decision, Genesis, Index, Level, NodeId, RegisterNode, TimeMs, limits, refused};
 
@@ -14,7 +14,7 @@ pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {
     register(catalog, genesis.founder);
 }
 
-pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decision {
+pub(super) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decision {
     let mut nodes = catalog.cluster.nodes.iter();
     let known = nodes.find_map(|(id, node)| (node.nonce == register.nonce).then_some(*id));
     let texts = [
@@ -58,7 +58,9 @@ impl Catalog {
     pub fn apply_membership_only(&mut self, index: Index, body: Body) {
         match body {
             Body::Genesis(genesis) if self.cluster.level == Level(0) => found(self, genesis),
-            Body::RegisterNode(node) => drop(register(self, node)),
+            Body::RegisterNode(node) => drop(admission::register_uncertified(self, node)),
+            Body::JoinNode(request) => drop(admission::join(self, request)),
+            Body::ChangeAdmission(request) => drop(admission::change(self, index, request)),
             Body::PlanMembers(plan) if newcomers::check(self, &plan.options).is_ok() => {
                 self.expect(&plan.options.expected);
             }

@@ -236,6 +236,9 @@ fields!(ClusterCatalog {
     service: [Migrations],
     access: [Roles, Tokens],
     security: [Tls],
+    admission: [Members],
+    certificates: [Tls],
+    backup_configurations: [Members],
 });
 
 const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {

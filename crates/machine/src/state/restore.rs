@@ -52,6 +52,12 @@ pub fn restore_row(
     catalog.voters = BTreeSet::from([node]);
     catalog.learners = BTreeSet::new();
     catalog.cluster.members = MemberCatalog::default();
+    // Admissions and revocations remain, so that a restore does not let an excluded machine in.
+    catalog.cluster.certificates.members.clear();
+    catalog.cluster.backup_configurations.clear();
+    if catalog.cluster.admission.restricted {
+        catalog.cluster.admission.names.insert(founder.name.clone());
+    }
     // The new cluster does not inherit the old cluster's predecessors. However, a cluster that took over from the old
     // one, or may have done so since the backup, may be serving.
     let before = std::mem::take(&mut catalog.cluster.service);

@@ -2,8 +2,10 @@
 
 mod absent;
 mod access;
+mod admission;
 mod advice;
 mod archive;
+mod backups;
 mod collection;
 mod contract;
 mod conversion;
@@ -35,6 +37,7 @@ mod removal;
 mod replication;
 mod retained_tables;
 mod revert;
+mod revocation;
 mod scan;
 mod security;
 mod settings;

@@ -73,11 +73,19 @@ pub enum Feature {
     DocumentsUpgrade,
     /// Migrations read a journal of all changes, track the origin of each row, and are verified before a switch.
     VerifiedMigrations,
+    /// Joining can be restricted to admitted names.
+    Admission,
+    /// Individual certificates can be revoked.
+    Revocation,
+    /// A role can have the right `backup`.
+    BackupRight,
+    /// Requested backups, and changes of a node's continuous backup settings, are audited.
+    BackupAudit,
 }
 
 impl Feature {
     /// All features, ordered by level.
-    pub const ALL: [Feature; 32] = [
+    pub const ALL: [Feature; 36] = [
         Feature::KeptTables,
         Feature::RequestHashes,
         Feature::PanicTexts,
@@ -110,6 +118,10 @@ impl Feature {
         Feature::CollectionGrants,
         Feature::DocumentsUpgrade,
         Feature::VerifiedMigrations,
+        Feature::Admission,
+        Feature::Revocation,
+        Feature::BackupRight,
+        Feature::BackupAudit,
     ];
 
     /// Returns the first level that has this feature.
@@ -147,7 +159,11 @@ impl Feature {
             | Feature::RehearsedTimers
             | Feature::CollectionGrants
             | Feature::DocumentsUpgrade
-            | Feature::VerifiedMigrations => Level(3),
+            | Feature::VerifiedMigrations
+            | Feature::Admission
+            | Feature::Revocation
+            | Feature::BackupRight
+            | Feature::BackupAudit => Level(3),
         }
     }
 
@@ -210,6 +226,10 @@ impl Feature {
             Feature::VerifiedMigrations => {
                 "a switch to another cluster is not verified, and its migration can miss deletions and changes of expiry times"
             }
+            Feature::Admission => "every holder of a node certificate can join the cluster",
+            Feature::Revocation => "a certificate can be invalidated only by replacing its certificate authority",
+            Feature::BackupRight => "taking a backup requires the permission to operate the cluster",
+            Feature::BackupAudit => "backups and changes of the backup settings are not audited",
             Feature::Takeovers => {
                 "another cluster cannot take over this cluster's clients, which must be redirected manually"
             }

@@ -12,9 +12,10 @@ use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
 use crate::{
-    AssignVerification, Attributed, ChangeAccess, ChangeSetting, ControlConversion, ControlMigration, ConvertRows,
-    DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow,
-    PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion,
+    AssignVerification, Attributed, ChangeAccess, ChangeAdmission, ChangeRevocation, ChangeSetting, ControlConversion,
+    ControlMigration, ConvertRows, DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents,
+    ImportRows, JoinNode, Level, OpenWindow, PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable,
+    Recover, ReportBackupConfiguration, ReportCertificate, RequestBackup, ResolveTimers, RetireVersion, Right,
     SkipEntry, StepTakeover, SwitchFeed, UpdateMember, VerificationReport, WindowReport,
 };
 
@@ -217,6 +218,18 @@ kinds! {
     58 MigrateTopics(body: MigrateTopics) [Since(Feature::VerifiedMigrations)];
     /// Reverts or finalizes a takeover, or updates the record of a related cluster.
     59 StepLineage(body: LineageStep) [MayUseReserve, Since(Feature::VerifiedMigrations)];
+    /// Restricts joining to admitted names, or changes those names.
+    60 ChangeAdmission(body: ChangeAdmission) [MayUseReserve, Since(Feature::Admission)];
+    /// Like [`Body::RegisterNode`], but for a new node of a cluster that restricts joining.
+    61 JoinNode(body: JoinNode) [AnyNode, MayUseReserve, Since(Feature::Admission)];
+    /// Revokes or reinstates a certificate.
+    62 ChangeRevocation(body: ChangeRevocation) [MayUseReserve, Since(Feature::Revocation)];
+    /// Reports a node's certificate.
+    63 ReportCertificate(body: ReportCertificate) [AnyNode, MayUseReserve, Since(Feature::Revocation)];
+    /// Records a requested backup in the audit stream.
+    64 RequestBackup(body: RequestBackup) [Since(Feature::BackupAudit)];
+    /// Reports a node's continuous backup settings.
+    65 ReportBackupConfiguration(body: ReportBackupConfiguration) [AnyNode, MayUseReserve, Since(Feature::BackupAudit)];
 }
 
 impl Body {
@@ -275,7 +288,12 @@ impl Body {
         {
             return Some(feature);
         }
-        self.flags().iter().find_map(|flags| match flags {
+        if matches!(self.bare(), Body::ChangeAccess(request) if request.mentions(Right::Backup)) {
+            return Some(Feature::BackupRight);
+        }
+        // The feature of an attributed entry's body is never older than that of the attribution.
+        let mut flags = self.bare().flags().iter().chain(self.flags());
+        flags.find_map(|flags| match flags {
             KindFlag::Since(feature) => Some(*feature),
             KindFlag::BeforeGenesis | KindFlag::AnyNode | KindFlag::MayUseReserve | KindFlag::Clients => None,
         })

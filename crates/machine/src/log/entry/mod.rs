@@ -2,6 +2,7 @@
 
 pub(crate) mod callers;
 mod handover;
+pub(crate) mod join;
 mod kinds;
 mod packed;
 pub(crate) mod skip;

@@ -144,6 +144,7 @@ pub(crate) fn one_of_each() -> Vec<Body> {
         of_takeovers(),
         of_kafka,
         of_level_3(),
+        of_admission_and_backups(node),
     ]
     .concat()
 }
@@ -171,6 +172,35 @@ fn of_level_3() -> Vec<Body> {
             change: crate::ChangeId(3),
             overwrite: true,
             accept_restored_source: false,
+        }),
+    ]
+}
+
+fn of_admission_and_backups(node: NodeId) -> Vec<Body> {
+    let certificate = crate::CertificateId {
+        name: "b".into(),
+        fingerprint: Digest([7; 32]),
+        key: Digest([8; 32]),
+        expires: TimeMs(9),
+    };
+    vec![
+        Body::ChangeAdmission(crate::ChangeAdmission::Admit { name: "b".into() }),
+        Body::JoinNode(crate::JoinNode {
+            node: register(),
+            certified: vec!["b".into()],
+        }),
+        Body::ChangeRevocation(crate::ChangeRevocation::Revoke {
+            certificate: certificate.clone(),
+            reason: "stolen".into(),
+        }),
+        Body::ReportCertificate(crate::ReportCertificate { node, certificate }),
+        Body::RequestBackup(crate::RequestBackup {
+            node,
+            kind: crate::BackupKind::Snapshot,
+        }),
+        Body::ReportBackupConfiguration(crate::ReportBackupConfiguration {
+            node,
+            description: "to s3://backups".into(),
         }),
     ]
 }

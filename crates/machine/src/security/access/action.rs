@@ -44,6 +44,8 @@ impl Body {
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
+            Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
+            Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
@@ -55,6 +57,9 @@ impl Body {
             | Body::CleanTopics(_)
             | Body::NodeReady(_)
             | Body::RegisterNode(_)
+            | Body::JoinNode(_)
+            | Body::ReportCertificate(_)
+            | Body::ReportBackupConfiguration(_)
             | Body::Tick
             | Body::RaiseLevel(_)
             | Body::TrimStreams(_)

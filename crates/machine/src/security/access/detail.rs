@@ -1,7 +1,7 @@
 //! Request details for the audit stream. Nodes compare these strings, so they must never change.
 
 use crate::migration::model::replication::Replicate;
-use crate::{Body, Catalog, ChangeAccess, Security, TokenId};
+use crate::{BackupKind, Body, Catalog, ChangeAccess, ChangeAdmission, ChangeRevocation, Security, TokenId};
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
 const LISTED_MAX: usize = 32;
@@ -41,6 +41,14 @@ impl Body {
             Body::ChangeAccess(requested) => requested.detail(),
             Body::ChangeTopic(requested) => requested.detail(),
             Body::PlanSecurity(plan) => security(&catalog.cluster.security, &plan.security),
+            Body::ChangeAdmission(requested) => admission(requested),
+            Body::ChangeRevocation(requested) => revocation(requested),
+            Body::RequestBackup(requested) => match requested.kind {
+                BackupKind::Snapshot => format!("snapshot from {}", catalog.node_name(requested.node)),
+                BackupKind::Copy => format!("snapshots and log from {}", catalog.node_name(requested.node)),
+            },
+            Body::ReportBackupConfiguration(report) if report.description.is_empty() => "disabled".to_owned(),
+            Body::ReportBackupConfiguration(report) => report.description.clone(),
             _ => String::new(),
         }
     }
@@ -59,6 +67,26 @@ fn security(before: &Security, after: &Security) -> String {
     let distrusted = distrusted.map(|authority| format!("distrust {authority}"));
     let all = plaintext.into_iter().chain(trusted).chain(distrusted);
     all.take(LISTED_MAX).collect::<Vec<_>>().join(", ")
+}
+
+fn admission(request: &ChangeAdmission) -> String {
+    match request {
+        ChangeAdmission::Restrict => "restrict".to_owned(),
+        ChangeAdmission::Open => "open".to_owned(),
+        ChangeAdmission::Admit { name } => format!("admit {name}"),
+        ChangeAdmission::Withdraw { name } => format!("withdraw {name}"),
+    }
+}
+
+fn revocation(request: &ChangeRevocation) -> String {
+    match request {
+        ChangeRevocation::Revoke { certificate, reason } => {
+            let separator = if reason.is_empty() { "" } else { ": " };
+            let (fingerprint, name) = (certificate.fingerprint, &certificate.name);
+            format!("revoke {fingerprint} of {name}{separator}{reason}")
+        }
+        ChangeRevocation::Reinstate { fingerprint } => format!("reinstate {fingerprint}"),
+    }
 }
 
 fn version(manifest: &crate::Manifest) -> String {

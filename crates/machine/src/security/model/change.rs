@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Digest, Grant, Holder, OWNER, ScramKeys, TimeMs, TokenId, limits};
+use crate::{Digest, Grant, Holder, OWNER, Right, ScramKeys, TimeMs, TokenId, limits};
 
 /// A change to the access control state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +62,23 @@ crate::variants!(ChangeAccess {
     9 Allow { to, grant },
     10 Disallow { to, grant },
 });
+
+impl ChangeAccess {
+    /// Returns whether the entry contains a grant of `right`.
+    pub(crate) fn mentions(&self, right: Right) -> bool {
+        match self {
+            ChangeAccess::SetRole { grants, .. } => grants.iter().any(|grant| grant.right == right),
+            ChangeAccess::Allow { grant, .. } | ChangeAccess::Disallow { grant, .. } => grant.right == right,
+            ChangeAccess::RemoveRole { .. }
+            | ChangeAccess::Give { .. }
+            | ChangeAccess::Take { .. }
+            | ChangeAccess::AddToken { .. }
+            | ChangeAccess::RevokeToken { .. }
+            | ChangeAccess::Require { .. }
+            | ChangeAccess::Recover => false,
+        }
+    }
+}
 
 /// A rejection: an error code and a message.
 pub(crate) type Rejection = (&'static str, String);

@@ -36,6 +36,8 @@ pub enum Right {
     Create,
     /// Configure, trim and delete a plain topic.
     Manage,
+    /// Download snapshots and the log, which contain all data. [`Right::Operate`] implies this right.
+    Backup,
 }
 numbered!(Right {
     See = 1,
@@ -51,11 +53,12 @@ numbered!(Right {
     Produce = 11,
     Create = 12,
     Manage = 13,
+    Backup = 14,
 });
 
 impl Right {
     /// All rights.
-    pub const ALL: [Right; 13] = [
+    pub const ALL: [Right; 14] = [
         Right::See,
         Right::Read,
         Right::Query,
@@ -69,6 +72,7 @@ impl Right {
         Right::Produce,
         Right::Create,
         Right::Manage,
+        Right::Backup,
     ];
 
     /// Returns the right's stable name.
@@ -88,6 +92,7 @@ impl Right {
             Right::Produce => "produce",
             Right::Create => "create",
             Right::Manage => "manage",
+            Right::Backup => "backup",
         }
     }
 
@@ -102,7 +107,7 @@ impl Right {
     #[must_use]
     pub fn names(self) -> usize {
         match self {
-            Right::See | Right::Operate | Right::Administer | Right::Vouch => 0,
+            Right::See | Right::Operate | Right::Administer | Right::Vouch | Right::Backup => 0,
             Right::Follow | Right::Change | Right::Produce | Right::Create | Right::Manage => 1,
             Right::Read | Right::Query | Right::Send | Right::Consume => 2,
         }
@@ -184,6 +189,7 @@ impl Grant {
     #[must_use]
     pub fn covers(&self, action: &Action<'_>) -> bool {
         action.right == Right::See
+            || (self.right, action.right) == (Right::Operate, Right::Backup)
             || self.right == action.right
                 && action.of.is_none_or(|of| self.of.matches(of))
                 && action.what.is_none_or(|what| self.what.matches(what))
@@ -213,7 +219,7 @@ pub enum ParseGrantError {
     /// The first word is not a known right.
     #[error(
         "unknown permission {0:?}: the permissions are see, read, query, send, follow, consume, produce, create, \
-         manage, change, operate, administer and vouch"
+         manage, change, backup, operate, administer and vouch"
     )]
     Right(String),
     /// The grant has more patterns than its right accepts.

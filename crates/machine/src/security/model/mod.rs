@@ -2,6 +2,9 @@
 
 pub(crate) mod access;
 pub(crate) mod action;
+pub(crate) mod admission;
+pub(crate) mod backups;
+pub(crate) mod certificates;
 pub(crate) mod change;
 pub(crate) mod grant;
 pub(crate) mod tls;

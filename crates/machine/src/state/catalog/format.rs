@@ -98,6 +98,9 @@ const PARTS: &[Part] = &[
     field!(origins),
     field!(lineage),
     field!(topic_copies),
+    field!(cluster.admission),
+    field!(cluster.certificates),
+    field!(cluster.backup_configurations),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -19,10 +19,10 @@ use crate::migration::model::replication::{Origin, Replication};
 use crate::migration::model::topics::TopicCopies;
 use crate::tables::model::timers::failed_timers_of;
 use crate::{
-    AUDIT_STREAM, Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest,
-    Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, RegisterNode, Rehearsal,
-    RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version,
-    feed_of, record,
+    AUDIT_STREAM, Access, Admission, ArchiveSummary, Cause, Certificates, Change, ChangeId, ClusterId, Code, Contract,
+    Conversions, Digest, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId,
+    RegisterNode, Rehearsal, RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped,
+    TableId, TimeMs, Version, feed_of, record,
 };
 
 pub use section::Section;
@@ -114,6 +114,12 @@ pub struct ClusterCatalog {
     pub access: Section<Access>,
     /// Connection security settings.
     pub security: Security,
+    /// The names under which nodes may join.
+    pub admission: Admission,
+    /// The members' certificates, and the revoked ones.
+    pub certificates: Section<Certificates>,
+    /// The description of each node's continuous backup settings. Nodes on which it is disabled are omitted.
+    pub backup_configurations: BTreeMap<NodeId, String>,
 }
 
 /// An application that is installed, or whose installation was planned.
