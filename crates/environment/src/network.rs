@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +32,21 @@ pub struct Security {
     pub trusted: Vec<Vec<u8>>,
     /// SHA-256 fingerprints of CA certificates to reject, even if they are configured on the node.
     pub distrusted: Vec<[u8; 32]>,
+    /// SHA-256 hashes of the public keys whose certificates are revoked.
+    pub revoked_keys: BTreeSet<[u8; 32]>,
+}
+
+/// The properties that identify a certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateSummary {
+    /// The principal or node for which the certificate was issued.
+    pub name: String,
+    /// The SHA-256 fingerprint, in hexadecimal.
+    pub fingerprint: String,
+    /// The SHA-256 hash of the public key.
+    pub key: [u8; 32],
+    /// The end of the validity period, in milliseconds since the Unix epoch.
+    pub expires_ms: u64,
 }
 
 /// Access to the network.
@@ -52,6 +68,10 @@ pub trait Network: Send + Sync {
     /// are reestablished when it changes.
     fn certificate_number(&self) -> u64 {
         0
+    }
+    /// Returns the certificate that this process presents to its peers, if it has one.
+    fn own_certificate(&self) -> Option<CertificateSummary> {
+        None
     }
     /// Applies `security` to future connections.
     fn secure(&self, _security: &Security) {}

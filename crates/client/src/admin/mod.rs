@@ -1,4 +1,5 @@
 mod access;
+mod admission;
 mod backup;
 mod health;
 mod import;

@@ -56,7 +56,9 @@ pub use v1::{
 };
 
 // The names of release 0.2.0.
+pub use v1::{AdmissionInfo, AdmissionRequest, MemberCertificate};
 pub use v1::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};
+pub use v1::{CertificateRevoked, RevocationList, RevocationRecord, RevocationRequest};
 #[doc(hidden)]
 #[deprecated(note = "use the new name of this type")]
 pub use v1::{

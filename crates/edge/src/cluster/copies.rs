@@ -2,14 +2,15 @@
 //! replay.
 
 use axum::Json;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, CopiedSnapshot, CopyRecord, EntriesParameters};
-use machine::{CopyId, Index, ReadError};
+use machine::{BackupKind, CopyId, Index, ReadError};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::security::audit::record_backup;
 use crate::service::Api;
 
 impl Parameters for EntriesParameters {
@@ -26,12 +27,13 @@ problems!(EndProblems: ANY, &[Code::UnknownCopy]);
 ///
 /// Returns the responding node's current snapshots, log range and digest, and a copy id for the subsequent requests. A
 /// node serves one copy at a time. A copy expires after 30 seconds without a request. `seachange replay --from`
-/// performs the entire procedure.
+/// performs the entire procedure. From level 3, the request is recorded in the audit stream if there is a leader.
 #[utoipa::path(
     post, path = "/v1/copies", tag = "cluster", operation_id = "begin_copy",
     responses((status = 200, description = "The copy's id, and the available snapshots and log range.", body = CopyRecord), BeginProblems),
 )]
-pub(crate) async fn begin(api: Api) -> Result<Json<CopyRecord>, ApiError> {
+pub(crate) async fn begin(api: Api, headers: HeaderMap) -> Result<Json<CopyRecord>, ApiError> {
+    record_backup(&api, &headers, BackupKind::Copy).await?;
     let listing = api.cluster.begin_copy().await?;
     let snapshots = listing.snapshots.iter().map(|snapshot| CopiedSnapshot {
         index: snapshot.index.0,

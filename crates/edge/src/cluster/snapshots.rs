@@ -2,13 +2,15 @@
 //! disk.
 
 use axum::Json;
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
-use machine::Index;
+use machine::{BackupKind, Index};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::security::audit::record_backup;
 use crate::service::Api;
 
 impl Parameters for ChunkParameters {
@@ -23,13 +25,14 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 /// Create a snapshot
 ///
 /// Writes the complete state at one index to files on the node that receives the request. The node continues to serve
-/// meanwhile. The snapshot includes every command that was acknowledged before the request; an existing snapshot is
-/// reused if it is recent enough. This can take a long time.
+/// meanwhile. The snapshot includes every command that was acknowledged before the request. This can take a long
+/// time. From level 3, the request is recorded in the audit stream.
 #[utoipa::path(
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
     responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), CreateProblems),
 )]
-pub(crate) async fn create(api: Api) -> Result<Json<SnapshotRecord>, ApiError> {
+pub(crate) async fn create(api: Api, headers: HeaderMap) -> Result<Json<SnapshotRecord>, ApiError> {
+    record_backup(&api, &headers, BackupKind::Snapshot).await?;
     let listing = api.cluster.snapshot().await?;
     let files = listing.files.into_iter().map(|file| SnapshotFile {
         name: file.name,

@@ -14,6 +14,7 @@ use crate::routing::router::Router;
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
 const LOCAL_PATHS: [&str; 21] = [
     "activity",
+    "admission",
     "copies",
     "docs",
     "entries",

@@ -211,7 +211,7 @@ mod tests {
             ("/v1/streams/audit", "administer"),
             ("/v1/streams/audi%74", "administer"),
             ("/v1/tokens", "administer"),
-            ("/v1/copies/7/log", "operate"),
+            ("/v1/copies/7/log", "backup"),
         ] {
             assert_eq!(of(Method::GET, path), right, "{path}");
         }

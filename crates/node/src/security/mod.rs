@@ -1,3 +1,4 @@
-//! Applies the cluster's TLS settings to this node.
+//! Applies the cluster's TLS settings to this node, and reports its certificate.
 
+pub(crate) mod certificate_report;
 pub(crate) mod tls;

@@ -16,10 +16,10 @@ use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
     ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
-    EventPage, FaultTolerance, Feature, Forwarding, Index, Level, MemberStatus, MemberUpdate, NodeId, Offset, Overview,
-    PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply,
-    Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError,
-    Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, limits as log_limits, refused,
+    EventPage, FaultTolerance, Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset,
+    Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
+    Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
+    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, limits as log_limits, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -221,7 +221,7 @@ impl Handle {
         {
             return Ok(refused("level_unknown_to_member", reason));
         }
-        if let Body::RegisterNode(newcomer) = body.bare()
+        if let Body::RegisterNode(newcomer) | Body::JoinNode(JoinNode { node: newcomer, .. }) = body.bare()
             && let Some(reason) = self.name_conflict(newcomer)
         {
             return Ok(refused("node_invalid", reason));

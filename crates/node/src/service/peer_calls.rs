@@ -6,8 +6,8 @@ use bytes::Bytes;
 use environment::Environment;
 use machine::log::codec::{Codec, Reader};
 use machine::{
-    Body, Cluster, Entry, Feature, Index, MemberUpdate, NodeId, PlanMembers, RegisterNode, Request, RequestWithCaller,
-    RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
+    Body, Cluster, Entry, Feature, Index, JoinNode, MemberUpdate, NodeId, PlanMembers, RegisterNode, Request,
+    RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
 };
 
 use crate::limits::PEER_CALL_TIMEOUT;
@@ -43,8 +43,15 @@ pub struct PeerCallHandler {
 }
 
 impl PeerCallHandler {
-    /// Handles any request that is not part of Raft, and returns the body of the response.
-    pub async fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Result<Vec<u8>, CallFailure> {
+    /// Handles any request that is not part of Raft, and returns the body of the response. `certified` has the names
+    /// in the caller's certificate.
+    pub async fn handle_call(
+        &self,
+        caller: NodeId,
+        certified: &[String],
+        kind: Kind,
+        body: Bytes,
+    ) -> Result<Vec<u8>, CallFailure> {
         match kind {
             Kind::ReadIndex => encode(self.group.read_index().await),
             Kind::Propose => {
@@ -54,7 +61,7 @@ impl PeerCallHandler {
                 }
                 encode(self.cluster.propose(entry.body).await.map(Proposed::from))
             }
-            Kind::Join => self.handle_join(&body).await,
+            Kind::Join => self.handle_join(&body, certified).await,
             Kind::Submit => {
                 let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
                 self.fitness.count_forwarded(1);
@@ -149,7 +156,7 @@ impl PeerCallHandler {
     }
 
     /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
-    async fn handle_join(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {
+    async fn handle_join(&self, body: &[u8], certified: &[String]) -> Result<Vec<u8>, CallFailure> {
         let mut reader = Reader::new(body);
         let register = RegisterNode::decode(&mut reader).map_err(CallFailure::new)?;
         let mut flag = || match reader.left() {
@@ -158,7 +165,19 @@ impl PeerCallHandler {
         };
         let (learner, named) = (flag()?, flag()?);
         reader.end().map_err(CallFailure::new)?;
-        match self.admit(register, learner, named).await {
+        let catalog = self.cluster.catalog();
+        // Apply decides. This check only keeps the retries of an excluded node out of the log.
+        if let Some(reason) = catalog.join_refusal(&register.name, certified) {
+            return Ok(Proposed::Refused(reason).to_bytes());
+        }
+        // If this node has not applied the restriction yet, apply rejects the plain registration, and the caller retries.
+        let registration = if catalog.cluster.admission.restricted {
+            let (node, certified) = (register, certified.to_vec());
+            Body::JoinNode(JoinNode { node, certified })
+        } else {
+            Body::RegisterNode(register)
+        };
+        match self.admit(registration, learner, named).await {
             Ok(joined) => Ok(joined.to_bytes()),
             // Return a refusal. The caller would take a failure to mean that `named` is not supported, and would retry
             // without that flag.
@@ -169,14 +188,14 @@ impl PeerCallHandler {
 
     /// Registers a node and logs its flags. The flags must be in the log before the node learns its id. Otherwise the
     /// leader could promote it.
-    async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, CallFailure> {
+    async fn admit(&self, registration: Body, learner: bool, named: bool) -> Result<Proposed, CallFailure> {
         let has_notes = self.cluster.catalog().has(Feature::Members);
         if learner && !has_notes {
             return Err(CallFailure::new(
                 "the cluster must be at level 2 to add a permanent learner (--learner)",
             ));
         }
-        let joined = self.leader.propose(&*self.cluster, Body::RegisterNode(register)).await;
+        let joined = self.leader.propose(&*self.cluster, registration).await;
         let joined = joined.map_err(CallFailure::new)?;
         let Proposed::Registered(node) = joined else {
             return Ok(joined);

@@ -25,7 +25,10 @@ const GROUPS: [(&str, &[&str]); 8] = [
             "backup", "restore", "resume", "verify", "rebuild", "recover", "replay", "entry",
         ],
     ),
-    ("Security", &["cert", "tls", "access", "role", "token", "audit"]),
+    (
+        "Security",
+        &["cert", "tls", "admission", "access", "role", "token", "audit"],
+    ),
     ("Command-line setup", &["context", "completions"]),
 ];
 

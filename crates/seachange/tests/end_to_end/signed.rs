@@ -24,7 +24,8 @@ impl Certificates {
         certificates
     }
 
-    fn make(&self, arguments: &[&str]) {
+    /// Runs a `seachange cert` command in the certificates' directory.
+    pub fn make(&self, arguments: &[&str]) {
         let mut command = std::process::Command::new(program());
         command
             .arg("cert")

@@ -2,6 +2,7 @@
 
 mod access;
 mod activity;
+mod admission;
 mod application;
 mod backup;
 mod batch;
@@ -35,6 +36,7 @@ mod peer;
 mod record;
 pub(crate) mod record_batch;
 mod rehearsal;
+mod revocation;
 mod row;
 mod row_change;
 #[cfg(feature = "openapi")]
@@ -57,6 +59,7 @@ pub use access::{
     RefusedList, RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
 };
 pub use activity::{Activity, ActivityCounters, LatencyBucket, MemberActivity};
+pub use admission::{AdmissionInfo, AdmissionRequest, MemberCertificate};
 pub use application::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, CodeSource, CommandUsage, ConsumerUsage,
     IndexRecord, ModuleStored, MoveRecord, RemovalRequest, RemovedAt, TablePurged, UsageList, VersionInfo,
@@ -121,6 +124,7 @@ pub use peer::{
 pub use record::{PartitionRecord, RecordBytes, RecordHeader, RecordPage, RecordsParameters};
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
+pub use revocation::{CertificateRevoked, RevocationList, RevocationRecord, RevocationRequest};
 pub use row::{
     Consistency, ConsistencyParameter, IndexRowsParameters, InvalidConsistency, RangeDigest, RangeParameters, Row,
     RowAnswer, Rows, RowsParameters, TimersParameters,

@@ -1,16 +1,17 @@
-//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers.
+//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers or roles.
 //!
 //! The source checks this, because the destination may run release 0.2.0.
 
 use machine::{
-    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Serving, SubmitError, TIMERS, refused,
+    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Right, Serving, SubmitError, TIMERS,
+    refused,
 };
 
 use crate::http::cursor::Range;
 use crate::migration::remote::other_cluster;
 use crate::service::{Api, Scan};
 
-/// Proposes a handover step with `propose`, unless the destination would lose timers.
+/// Proposes a handover step with `propose`, unless the destination would lose timers or roles.
 ///
 /// # Errors
 /// Returns an error if the proposal fails or the destination's level cannot be read.
@@ -50,9 +51,9 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
     propose(requested).await
 }
 
-/// Describes the timers that the cluster at `addresses` would lose.
+/// Describes the timers or roles that the cluster at `addresses` would lose.
 async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitError> {
-    let Some(timers) = timers_of_level_3(api).await? else {
+    let Some(lost) = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api)) else {
         return Ok(None);
     };
     let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
@@ -60,7 +61,17 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
     let info = destination.level().await;
     let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
     Ok((level < Feature::FailedTimers.level())
-        .then(|| format!("the destination is at level {level} and would delete {timers}, or raise its level first")))
+        .then(|| format!("the destination is at level {level} and would delete {lost}, or raise its level first")))
+}
+
+/// Describes a role that release 0.2.0 cannot decode. That release would discard all roles and tokens.
+fn roles_of_level_3(api: &Api) -> Option<String> {
+    let catalog = api.cluster.catalog();
+    let mut roles = catalog.cluster.access.roles.iter();
+    let (role, _) = roles.find(|(_, grants)| grants.iter().any(|grant| grant.right == Right::Backup))?;
+    Some(format!(
+        "all roles and tokens, because role {role} has the permission `backup`. Remove that grant (seachange role set)"
+    ))
 }
 
 /// Describes the first timers that only level 3 preserves, and how to resolve them.

@@ -4,6 +4,7 @@
 //! of the kind that the handler would have proposed, in the caller's name. Every release that has an audit stream handles such an
 //! entry in the same way, so this needs no new level.
 
+mod backups;
 mod entries;
 
 use axum::extract::Request;
@@ -12,6 +13,7 @@ use client::wire::Code;
 use environment::timeout;
 use machine::{Body, Catalog, Decision, Feature, Requester, SubmitError};
 
+pub(crate) use self::backups::record_backup;
 pub(crate) use self::entries::Operation;
 use super::route_permission::RequestTarget;
 use crate::codes::ApiError;

@@ -62,6 +62,7 @@ A grant is a permission followed by the names it applies to. A trailing * matche
   create TOPIC                 create plain topics
   manage TOPIC                 configure, trim and delete plain topics
   change APP                   install, upgrade and remove applications
+  backup                       take backups, which contain all data; implied by operate
   operate                      manage members, the level, settings, backups and migrations
   administer                   manage access control and read the audit log
   vouch                        forward requests on behalf of other principals, as a gateway does";

@@ -75,8 +75,14 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "grants",
-        features: &[Feature::CollectionGrants],
+        // The released command line takes a backup after every step, and then reads the audit log.
+        features: &[Feature::CollectionGrants, Feature::BackupRight, Feature::BackupAudit],
         run: |cluster| Box::pin(grant_collection(cluster)),
+    },
+    Step {
+        name: "admission",
+        features: &[Feature::Admission, Feature::Revocation],
+        run: |cluster| Box::pin(restrict_and_revoke(cluster)),
     },
     // This step leaves a single node.
     Step {
@@ -185,8 +191,24 @@ async fn grant_collection(cluster: &mut LocalCluster) {
     ok(
         program(),
         cluster,
-        &["role", "set", "librarian", "--grant", grant, "--token-file", &token],
+        &[
+            "role",
+            "set",
+            "librarian",
+            "--grant",
+            grant,
+            "--grant",
+            "backup",
+            "--token-file",
+            &token,
+        ],
     );
+}
+
+async fn restrict_and_revoke(cluster: &mut LocalCluster) {
+    let certificates = crate::signed::Certificates::new();
+    ok(program(), cluster, &["admission", "restrict"]);
+    ok(program(), cluster, &["tls", "revoke", &certificates.text("ada.crt")]);
 }
 
 async fn change_expiry_rule(cluster: &mut LocalCluster) {
