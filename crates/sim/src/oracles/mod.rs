@@ -1,5 +1,6 @@
 //! Oracles: invariants that must hold in every run, under any faults. Each reports violations under its name.
 
+pub mod admission;
 pub mod durability;
 pub mod durable_log;
 pub mod ending;

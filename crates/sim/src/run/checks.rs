@@ -80,6 +80,9 @@ impl Run {
             self.durability.check_commit(&self.fleet, machine.founder, commit)?;
         }
         self.staleness.check(machine)?;
+        if let Some(cluster) = machine.cluster() {
+            self.admissions.lock().check(&cluster.catalog())?;
+        }
         self.fire_milestones(machine.number);
         Ok(())
     }

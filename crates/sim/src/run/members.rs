@@ -26,6 +26,8 @@ impl Run {
         match action {
             Action::Vote(nodes) => self.vote(nodes),
             Action::Expect => self.expect(),
+            Action::RestrictJoining => self.restrict_joining(),
+            Action::Admit(number) => self.admit(*number),
             Action::AbortMembershipChange => {
                 let operator = self.operator.clone();
                 self.operate(async move { operator.abort_membership_change().await })

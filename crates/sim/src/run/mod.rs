@@ -1,6 +1,7 @@
 //! One run: executes a script in a new simulated world, checked by all oracles.
 
 mod actions;
+mod admission;
 mod backup_check;
 mod checks;
 mod feed_check;
@@ -25,6 +26,7 @@ use crate::clients::{REGISTERS_MIN, Sender, Shared};
 use crate::fleet::{FIRST, Fleet, HTTP_PORT, Number, start_client_machine};
 use crate::follower::Copied;
 use crate::operator::Operator;
+use crate::oracles::admission::Admissions;
 use crate::oracles::durability::Durability;
 use crate::oracles::sessions::IssuedSessions;
 use crate::oracles::staleness::Staleness;
@@ -97,6 +99,7 @@ struct Run {
     /// The observations of each cluster, by founder.
     watches: BTreeMap<Number, Watch>,
     staleness: Staleness,
+    admissions: Arc<Mutex<Admissions>>,
     durability: Durability,
     damage: checks::Damage,
     triggers: triggers::Triggers,
@@ -162,6 +165,9 @@ impl Run {
         let world = World::new(script.seed, Trace::new(keep_trace));
 
         let network = SimNetwork::new(&world, Rng::new(script.seed, "network"));
+        if admission::needs_certificates(script) {
+            network.issue_certificates(crate::fleet::name);
+        }
         let fleet = Fleet::new(&world, &network, script)?;
         let outside = start_client_machine(&world, &network, &Rng::new(script.seed, "operator"), OPERATOR);
         let operator = Operator::new(outside.environment.clone(), known_addresses(script, &fleet))?;
@@ -196,6 +202,7 @@ impl Run {
             sessions: Arc::default(),
             addresses,
             watches: BTreeMap::new(),
+            admissions: Arc::default(),
             staleness: Staleness::default(),
             durability: Durability::default(),
             damage: checks::Damage::default(),
@@ -394,6 +401,7 @@ impl Run {
         };
         if machine.was_removed() {
             self.removed.insert(number);
+            self.record_removal(number);
             return Ok(());
         }
         let reason = machine.unrequested_exit();

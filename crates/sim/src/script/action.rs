@@ -149,6 +149,10 @@ pub enum Action {
     Expect,
     /// Aborts the membership change that is in progress.
     AbortMembershipChange,
+    /// Restricts joining to admitted names. In a script with this action, each node has a certificate for its name.
+    RestrictJoining,
+    /// Admits the name of the node with this number.
+    Admit(Number),
     /// Transfers leadership to the node.
     Lead(NodeSelector),
     /// Drains the node in preparation for a shutdown.
@@ -335,6 +339,8 @@ impl Action {
             Action::Vote(nodes) => list(out, "vote", nodes),
             Action::Expect => out.write_str("expect"),
             Action::AbortMembershipChange => out.write_str("give-up"),
+            Action::RestrictJoining => out.write_str("restrict-joining"),
+            Action::Admit(number) => write!(out, "admit {number}"),
             Action::Lead(who) => write!(out, "lead {who}"),
             Action::Drain(who) => write!(out, "drain {who}"),
             Action::Wipe(who) => write!(out, "wipe {who}"),

@@ -257,6 +257,8 @@ fn operator_action(words: &[&str]) -> ParseResult<Action> {
             Action::Vote(nodes.iter().map(|node| number(node)).collect::<ParseResult<_>>()?)
         }
         ["expect"] => Action::Expect,
+        ["restrict-joining"] => Action::RestrictJoining,
+        ["admit", node] => Action::Admit(number(node)?),
         ["give-up"] => Action::AbortMembershipChange,
         ["lead", node] => Action::Lead(node_selector(node)?),
         ["drain", node] => Action::Drain(node_selector(node)?),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use environment::{BoxFuture, Listener, Network, Stream, with_current};
+use environment::{AcceptedConnection, BoxFuture, Listener, Network, Stream, with_current};
 
 use super::connection::{Connection, Packet, Side};
 use super::stream::SimStream;
@@ -192,6 +192,11 @@ impl Network for HostNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(async move { self.connect_to(address.parse().map_err(io::Error::other)?).await })
     }
+
+    fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<AcceptedConnection>> {
+        let names = self.network.certified_names(&*stream);
+        Box::pin(async { Ok((stream, names)) })
+    }
 }
 
 struct SimListener {
@@ -216,8 +221,10 @@ impl SimListener {
             .get(&id)
             .map_or(self.here.host, |connection| connection.client.host);
         drop(state);
+        let stream = self.here.stream(id, Direction::Back);
+        self.here.network.record_caller(&*stream, from);
         // The client's port is irrelevant, so it is a constant.
-        Poll::Ready(Ok((self.here.stream(id, Direction::Back), from.address(1024))))
+        Poll::Ready(Ok((stream, from.address(1024))))
     }
 }
 

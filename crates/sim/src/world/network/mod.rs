@@ -4,6 +4,7 @@
 //! makes no progress for long enough fails. A killed process resets its connections, whereas a machine that loses power
 //! sends nothing.
 
+mod certificates;
 mod connection;
 mod host;
 mod links;
@@ -97,6 +98,8 @@ struct State {
     last_id: u64,
     /// Raft messages that the oracles have not seen yet, with their senders.
     messages: Vec<(Host, Message)>,
+    /// The model of node certificates, if the script uses them.
+    certificates: Option<certificates::Certificates>,
 }
 
 /// The network. Clones share it.
