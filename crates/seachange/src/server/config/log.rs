@@ -11,9 +11,14 @@ const COMPONENTS: [&str; 8] = [
 ];
 
 /// Filter directives for third-party libraries. Seachange logs a lost peer once, whereas the Raft library would log
-/// every failed heartbeat, and every failed replication attempt twice.
-const LIBRARIES: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::replication=error,\
+/// every failed vote request, and every failed replication attempt twice.
+const LIBRARIES: &str = "openraft=warn,openraft::core::raft_core=error,openraft::replication=error,\
                          openraft::engine::handler::replication_handler=error,fjall=warn,lsm_tree=warn";
+
+/// Filter directives for the modules of the Raft library that log an error for each call in progress when its core stops,
+/// even at a clean shutdown. If the core fails, it logs the cause itself, and the node exits with it.
+const STOPPED_CORE: &str =
+    "openraft::core::heartbeat=off,openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
 
 /// A parsed log filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +69,9 @@ impl LogLevels {
             None if !directives.is_empty() && unknown.is_empty() => Vec::new(),
             None => vec!["info".to_owned(), LIBRARIES.to_owned()],
         };
+        if all != Some("off") && !first.is_empty() {
+            first.push(STOPPED_CORE.to_owned());
+        }
         first.append(&mut directives);
         LogLevels {
             directives: first.join(","),
@@ -91,7 +99,10 @@ mod tests {
 
     fn check(text: &str, directives: &str, unknown: &[&str]) {
         let read = LogLevels::read(text);
-        assert_eq!(read.directives.replace(LIBRARIES, "LIBRARIES"), directives, "{text}");
+        let abridged = read
+            .directives
+            .replace(&format!("{LIBRARIES},{STOPPED_CORE}"), "LIBRARIES");
+        assert_eq!(abridged, directives, "{text}");
         assert_eq!(read.unknown, unknown, "{text}");
         let filter = tracing_subscriber::EnvFilter::builder().parse(&read.directives);
         assert!(filter.is_ok(), "{text}: {filter:?}");
@@ -102,7 +113,8 @@ mod tests {
         check("", "info,LIBRARIES", &[]);
         check("info", "info,LIBRARIES", &[]);
         check("warning", "warn,LIBRARIES", &[]);
-        check("ERROR", "error", &[]);
+        check("ERROR", &format!("error,{STOPPED_CORE}"), &[]);
+        check("off", "off", &[]);
         check("loud", "info,LIBRARIES", &["loud"]);
         check("info, node=verbose", "info,LIBRARIES,node=debug", &[]);
         check("node=debug", "node=debug", &[]);
