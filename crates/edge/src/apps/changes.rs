@@ -11,8 +11,8 @@ use client::wire::{
 };
 use futures::FutureExt;
 use machine::{
-    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, Index, NodeId, ProceedWithout, Readiness,
-    RevertCause, Stage, Upgrade,
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId, Index, NodeId, ProceedWithout,
+    Readiness, RevertCause, Stage, Subject, Upgrade,
 };
 
 use super::service::{self, StepChange, StepResponse};
@@ -296,12 +296,24 @@ fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
         time_ms: event.time.0,
         code: event.kind.code().to_owned(),
         what: if shows_data {
-            event.message()
+            event_message(change, event)
         } else {
             redact::redacted_event(event).message()
         },
     };
     change.history.iter().map(show).collect()
+}
+
+/// Describes an event. The switch of a TLS change records whether TLS is required, which is worth mentioning only if
+/// that change made it so.
+fn event_message(change: &Change, event: &ChangeEvent) -> String {
+    let mut event = event.clone();
+    if let (Subject::Security(planned), ChangeEventKind::SecuritySwitched { tls_only, .. }) =
+        (&change.subject, &mut event.kind)
+    {
+        *tls_only &= !planned.before.tls_only;
+    }
+    event.message()
 }
 
 /// Converts a change's blockers to their wire form.

@@ -79,7 +79,9 @@ pub(crate) async fn revoke(
 ) -> Result<Written<AccessChanged>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     let unknown = || {
-        let message = format!("{token:?} is not a token id: `GET /v1/tokens` lists them; nothing was done");
+        let message = format!(
+            "{token:?} is not a token id: `seachange token list` or `GET /v1/tokens` lists them; nothing was done"
+        );
         ApiError::new(Code::ChangeRefused, message)
     };
     let token = TokenId::read(&token).ok_or_else(unknown)?;

@@ -141,7 +141,23 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
             },
         },
     };
-    let blockers = ahead.filter(|_| !change.stage.is_final()).map(blocker).collect();
+    if change.stage.is_final() {
+        return Report::default();
+    }
+    let mut blockers: Vec<Blocker> = ahead.map(blocker).collect();
+    let is_following = change.stage == Stage::Ready && !migration.paused && migration.source_error.is_empty();
+    if blockers.is_empty() && !is_following {
+        let kind = BlockerKind::Source {
+            cluster: migration.plan.cluster,
+            paused: migration.paused,
+            error: migration.source_error.clone(),
+        };
+        blockers.push(Blocker {
+            node: None,
+            since,
+            kind,
+        });
+    }
     Report { blockers, due: None }
 }
 

@@ -131,6 +131,22 @@ pub enum ProblemKind {
     SplitBrain,
 }
 
+/// An action that the leader will take on its own initiative, but is still waiting to take.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeaderWait {
+    pub kind: LeaderWaitKind,
+    /// A sentence that names the action, and its blocker or its remaining time.
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeaderWaitKind {
+    /// The automatic raise of the level.
+    Level,
+    /// The replacement or removal of an unresponsive voter.
+    Membership,
+}
+
 /// The findings of one cluster's leader that concern another cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerReport {
@@ -244,6 +260,10 @@ pub trait Overview: Send + Sync {
     /// Ends the pause of a restored cluster. Returns whether it was paused.
     fn resume(&self) -> Pending<'_, Result<bool, super::ReadError>> {
         Box::pin(std::future::ready(Ok(false)))
+    }
+    /// Returns the actions that this node is waiting to take. The result is meaningful only while the node leads.
+    fn leader_waits(&self) -> Vec<LeaderWait> {
+        Vec::new()
     }
     /// Returns the counts of applied commands. The default is for implementations that hold no state.
     fn command_counts(&self) -> CommandCounts {

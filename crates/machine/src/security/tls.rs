@@ -85,6 +85,7 @@ fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Block
             None => String::new(),
         };
         let kind = BlockerKind::Secured {
+            change: id,
             node: catalog.named(node),
             reason,
         };
@@ -99,7 +100,9 @@ pub(crate) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report
     match change.stage {
         Stage::Preparing | Stage::Ready => {
             let blockers = unready_voters(catalog, id, change);
-            let due = (blockers.is_empty() && change.stage == Stage::Ready).then_some(Step::Switch);
+            // Only a readiness report moves the change to `Ready`. It is still `Preparing` if its last blocker was a
+            // voter that has been excluded or removed, and every release accepts the switch at that stage too.
+            let due = blockers.is_empty().then_some(Step::Switch);
             Report { blockers, due }
         }
         Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => Report::default(),

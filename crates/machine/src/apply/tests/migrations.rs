@@ -221,3 +221,23 @@ fn migration_cannot_send_an_internal_command() {
     assert!(run.arrived(migration).1.stuck.is_some());
     assert!(run.table("notes").is_empty());
 }
+
+#[test]
+fn paused_following_migration_names_its_blocker() {
+    let mut run = Run::with_notes(&[]);
+    let change = run.migrating(plan(1, true));
+    assert_eq!(run.take(change, "", "c1", &[], Some(3)), "");
+    let report = crate::change::report(run.machine.catalog(), change, run.machine.time());
+    assert_eq!((run.arrived(change).0, report.blockers), (Stage::Ready, Vec::new()));
+    run.control(Body::ControlMigration(ControlMigration {
+        change,
+        paused: Some(true),
+        rate: None,
+        skip: false,
+        source_error: None,
+    }));
+    assert!(matches!(
+        first_blocker(&run, change),
+        BlockerKind::Source { paused: true, .. }
+    ));
+}

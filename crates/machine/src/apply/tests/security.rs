@@ -81,6 +81,34 @@ fn tls_only_requires_ready_voters_and_reverts() {
 }
 
 #[test]
+fn switch_is_due_without_excluded_or_removed_voter() {
+    for is_removed in [false, true] {
+        let mut run = Run::at(Level(2));
+        let set_voters = |run: &mut Run, count: u64| {
+            let (index, voters) = (run.machine.applied().next(), (1..=count).map(NodeId).collect());
+            run.machine.apply_members(index, voters, Default::default());
+        };
+        set_voters(&mut run, 3);
+        let Decision::Planned(change) = run.control(tls_only(true)) else {
+            panic!("the plan was rejected");
+        };
+        run.report_readiness(1, change, "");
+        run.report_readiness(2, change, "");
+        let due = |run: &Run| change::report(run.machine.catalog(), change, TimeMs(run.time)).due;
+        assert_eq!(due(&run), None);
+        if is_removed {
+            set_voters(&mut run, 2);
+        } else {
+            let nodes = [NodeId(3)].into();
+            run.control(Body::ProceedWithout(ProceedWithout { change, nodes }));
+        }
+        assert_eq!(due(&run), Some(Step::Switch));
+        assert_eq!(run.step(change, Step::Switch), "done");
+        assert!(run.is_tls_only());
+    }
+}
+
+#[test]
 fn security_changes_run_one_at_a_time() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(true)) else {

@@ -99,6 +99,7 @@ pub enum BlockerKind {
     },
     /// A node cannot work with the planned connection security, or has not reported.
     Secured {
+        change: ChangeId,
         node: NamedNode,
         /// The node's reason, or an empty string if it has not reported.
         reason: String,
@@ -115,6 +116,15 @@ pub enum BlockerKind {
     Majority,
     /// A future voter has not caught up with the log.
     CaughtUp { node: NamedNode },
+    /// The Raft configuration has not changed yet, which requires a majority of the future voters.
+    FutureVoters { voters: Vec<NamedNode> },
+    /// A migration has not copied its streams or topics yet, or has stopped following its source.
+    Source {
+        cluster: ClusterId,
+        paused: bool,
+        /// The last error of a read from the source, or an empty string.
+        error: String,
+    },
 }
 
 impl BlockerKind {
@@ -137,13 +147,13 @@ impl BlockerKind {
             BlockerKind::Moved { pending } if pending.has_violations() => "unfit_rows",
             BlockerKind::Moved { .. } => "moved_rows",
             BlockerKind::Arrival { pending } if pending.stuck.is_some() => "unfit_rows",
-            BlockerKind::Arrival { .. } => "arriving_rows",
+            BlockerKind::Arrival { .. } | BlockerKind::Source { .. } => "arriving_rows",
             BlockerKind::OtherCluster { .. } => "other_cluster",
             BlockerKind::Secured { .. } => "secured",
             BlockerKind::Release { .. } => "release",
             BlockerKind::Binary { .. } => "binary",
             BlockerKind::Majority => "majority",
-            BlockerKind::CaughtUp { .. } => "caught_up",
+            BlockerKind::CaughtUp { .. } | BlockerKind::FutureVoters { .. } => "caught_up",
         }
     }
 }
@@ -179,11 +189,32 @@ fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fence
     write!(formatter, "waiting for cluster {:016x} {what}", cluster.0)
 }
 
-fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &NamedNode, reason: &str) -> fmt::Result {
+fn awaiting_source(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, paused: bool, error: &str) -> fmt::Result {
+    let cluster = cluster.name();
+    match error {
+        _ if paused => formatter.write_str("the migration is paused: resume it with `seachange migrate resume`"),
+        "" => write!(
+            formatter,
+            "streams or topics are still being copied from cluster {cluster}"
+        ),
+        error => write!(formatter, "cannot read from cluster {cluster}: {error}"),
+    }
+}
+
+fn awaiting_voters(formatter: &mut fmt::Formatter<'_>, voters: &[NamedNode]) -> fmt::Result {
+    write!(
+        formatter,
+        "the membership changes once a majority of {} is running and has caught up: start those that are down",
+        join_names(voters)
+    )
+}
+
+fn unsecured(formatter: &mut fmt::Formatter<'_>, change: ChangeId, node: &NamedNode, reason: &str) -> fmt::Result {
     match reason {
         "" => write!(
             formatter,
-            "{node} has not reported whether it supports the new settings: start it, or abort the change"
+            "{node} has not reported whether it supports the new settings: if it is down, start it, proceed without it \
+             (seachange change proceed-without {change} {node}), or abort the change"
         ),
         reason => write!(formatter, "{node} is not ready for the new settings: {reason}"),
     }
@@ -242,8 +273,10 @@ impl fmt::Display for BlockerKind {
             }
             BlockerKind::CaughtUp { node } => write!(
                 formatter,
-                "{node} becomes a voter when it has caught up with the log: start it if it is not running"
+                "{node} becomes a voter when it and a majority of the future voters have caught up: start any that is down"
             ),
+            BlockerKind::FutureVoters { voters } => awaiting_voters(formatter, voters),
+            BlockerKind::Source { cluster, paused, error } => awaiting_source(formatter, *cluster, *paused, error),
             BlockerKind::RowsToBegin => formatter.write_str("row verification starts when every voter is ready"),
             BlockerKind::Rows { node } => write!(
                 formatter,
@@ -259,7 +292,7 @@ impl fmt::Display for BlockerKind {
             BlockerKind::Moved { pending } => pending.fmt(formatter),
             BlockerKind::Arrival { pending } => pending.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
-            BlockerKind::Secured { node, reason } => unsecured(formatter, node, reason),
+            BlockerKind::Secured { change, node, reason } => unsecured(formatter, *change, node, reason),
             BlockerKind::Release { .. } => {
                 formatter.write_str("the level is held: release the hold with `seachange level release`")
             }

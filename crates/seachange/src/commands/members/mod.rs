@@ -337,6 +337,10 @@ waiting until it is a voter"
         } else {
             output::line(hint)?;
         }
+    } else {
+        output::progress(format!(
+            "waiting until {name} has caught up: seachange members list shows its progress"
+        ));
     }
     loop {
         let list = admin.members().await?;
@@ -458,6 +462,9 @@ async fn change(
         format!("; it continues in the background: seachange change show {id}")
     };
     output::line(format!("change {id}: {summary}, {}{suffix}", change.stage))?;
+    for blocker in &change.blockers {
+        output::line(format!("waiting: {}", blocker.what))?;
+    }
     let known = members.iter().find(|member| member.leader).or(members.first());
     for (name, address) in request.voters.iter().filter_map(|voter| address_of(voter)) {
         let join = known.map_or("HOST:PORT", |member| &member.peer_address);
