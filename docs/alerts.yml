@@ -218,12 +218,30 @@ groups:
           summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit"
           runbook: "docs/reference/sizing.md#open-files"
 
+      # The expiry alerts fire in the last fifth of a lifetime, but at most 14 days (90 for a CA) before the expiry.
+      # Release 0.2.0 reports no lifetime, so only the 14 days apply to its nodes.
       - alert: SeachangeCertificateExpires
-        expr: seachange_certificate_expires_seconds - time() < 14 * 24 * 3600
+        expr: >
+          seachange_certificate_expires_seconds - time() < 14 * 24 * 3600
+          unless seachange_certificate_expires_seconds - time() >= seachange_certificate_lifetime_seconds / 5
         labels: {severity: warning}
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: "docs/guides/certificates.md"
+
+      - alert: SeachangeCaExpires
+        expr: seachange_ca_expires_seconds - time() < clamp_max(seachange_ca_lifetime_seconds / 5, 90 * 24 * 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "the CA {{ $labels.name }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: "docs/guides/certificates.md#rotating-the-ca"
+
+      - alert: SeachangeTokenExpires
+        expr: seachange_token_expires_seconds - time() < clamp_max(seachange_token_lifetime_seconds / 5, 14 * 24 * 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "a token in the cluster of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: "docs/guides/monitoring.md#expiring-credentials"
 
       - alert: SeachangeApplicationTraps
         expr: increase(seachange_command_failures_total{code=~"application_trapped|fuel_exhausted|depth_exhausted|application_misuse"}[5m]) > 0

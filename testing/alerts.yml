@@ -321,7 +321,7 @@ tests:
               summary: "a:1 is using 90% of its file descriptor limit"
               runbook: "docs/reference/sizing.md#open-files"
 
-  - name: expiring certificate
+  - name: expiring certificate of a node that reports no lifetime
     interval: 1m
     input_series:
       - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="a:1"}', values: '864600x20'}
@@ -334,6 +334,78 @@ tests:
             exp_annotations:
               summary: "the certificate of a:1 expires in 10d 0h 0m 0s"
               runbook: "docs/guides/certificates.md"
+
+  - name: certificates that last a day or a year
+    interval: 1m
+    input_series:
+      - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="early"}', values: '43800x20'}
+      - {series: 'seachange_certificate_lifetime_seconds{job="seachange", instance="early"}', values: '86400x20'}
+      - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="late"}', values: '15000x20'}
+      - {series: 'seachange_certificate_lifetime_seconds{job="seachange", instance="late"}', values: '86400x20'}
+      - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="long-early"}', values: '1296600x20'}
+      - {series: 'seachange_certificate_lifetime_seconds{job="seachange", instance="long-early"}', values: '31536000x20'}
+      - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="long-late"}', values: '1123800x20'}
+      - {series: 'seachange_certificate_lifetime_seconds{job="seachange", instance="long-late"}', values: '31536000x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: SeachangeCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "late"}
+            exp_annotations:
+              summary: "the certificate of late expires in 4h 0m 0s"
+              runbook: "docs/guides/certificates.md"
+          - exp_labels: {severity: warning, job: seachange, instance: "long-late"}
+            exp_annotations:
+              summary: "the certificate of long-late expires in 13d 0h 0m 0s"
+              runbook: "docs/guides/certificates.md"
+
+  - name: CAs that last a day or ten years
+    interval: 1m
+    input_series:
+      - {series: 'seachange_ca_expires_seconds{job="seachange", instance="early", name="root"}', values: '43800x20'}
+      - {series: 'seachange_ca_lifetime_seconds{job="seachange", instance="early", name="root"}', values: '86400x20'}
+      - {series: 'seachange_ca_expires_seconds{job="seachange", instance="late", name="root"}', values: '15000x20'}
+      - {series: 'seachange_ca_lifetime_seconds{job="seachange", instance="late", name="root"}', values: '86400x20'}
+      - {series: 'seachange_ca_expires_seconds{job="seachange", instance="long-early", name="root"}', values: '7863000x20'}
+      - {series: 'seachange_ca_lifetime_seconds{job="seachange", instance="long-early", name="root"}', values: '315360000x20'}
+      - {series: 'seachange_ca_expires_seconds{job="seachange", instance="long-late", name="root"}', values: '7690200x20'}
+      - {series: 'seachange_ca_lifetime_seconds{job="seachange", instance="long-late", name="root"}', values: '315360000x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: SeachangeCaExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "late", name: root}
+            exp_annotations:
+              summary: "the CA root of late expires in 4h 0m 0s"
+              runbook: "docs/guides/certificates.md#rotating-the-ca"
+          - exp_labels: {severity: warning, job: seachange, instance: "long-late", name: root}
+            exp_annotations:
+              summary: "the CA root of long-late expires in 89d 0h 0m 0s"
+              runbook: "docs/guides/certificates.md#rotating-the-ca"
+
+  - name: tokens that last a day or 90 days
+    interval: 1m
+    input_series:
+      - {series: 'seachange_token_expires_seconds{job="seachange", instance="early"}', values: '43800x20'}
+      - {series: 'seachange_token_lifetime_seconds{job="seachange", instance="early"}', values: '86400x20'}
+      - {series: 'seachange_token_expires_seconds{job="seachange", instance="late"}', values: '15000x20'}
+      - {series: 'seachange_token_lifetime_seconds{job="seachange", instance="late"}', values: '86400x20'}
+      - {series: 'seachange_token_expires_seconds{job="seachange", instance="long-early"}', values: '1296600x20'}
+      - {series: 'seachange_token_lifetime_seconds{job="seachange", instance="long-early"}', values: '7776000x20'}
+      - {series: 'seachange_token_expires_seconds{job="seachange", instance="long-late"}', values: '1123800x20'}
+      - {series: 'seachange_token_lifetime_seconds{job="seachange", instance="long-late"}', values: '7776000x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: SeachangeTokenExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: seachange, instance: "late"}
+            exp_annotations:
+              summary: "a token in the cluster of late expires in 4h 0m 0s"
+              runbook: "docs/guides/monitoring.md#expiring-credentials"
+          - exp_labels: {severity: warning, job: seachange, instance: "long-late"}
+            exp_annotations:
+              summary: "a token in the cluster of long-late expires in 13d 0h 0m 0s"
+              runbook: "docs/guides/monitoring.md#expiring-credentials"
 
   - name: too few voters
     interval: 1m

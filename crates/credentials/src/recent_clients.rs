@@ -52,6 +52,25 @@ impl RecentClients {
         ages.filter(|(_, ago)| *ago < ACTIVE_WINDOW).collect()
     }
 
+    /// Returns the time until no active client is left that uses plaintext (if `plaintext` is set), or whose certificate
+    /// chain fails the given check. Returns `None` if there is no such client now.
+    pub fn quiet_in(
+        &self,
+        now: Instant,
+        plaintext: bool,
+        passes: impl Fn(&[CertificateDer<'static>]) -> bool,
+    ) -> Option<Duration> {
+        let plain = self
+            .without_tls(now)
+            .into_iter()
+            .filter(|_| plaintext)
+            .map(|(_, ago)| ago);
+        let all = self.certificates.lock();
+        let active = all.values().filter(|(last, _)| now - *last < ACTIVE_WINDOW);
+        let rejected = active.filter(|(_, chain)| !passes(chain)).map(|(last, _)| now - *last);
+        plain.chain(rejected).min().map(|ago| ACTIVE_WINDOW - ago)
+    }
+
     /// Returns the name of the first active client whose certificate chain fails the given check.
     pub fn first_rejected(&self, now: Instant, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
         let all = self.certificates.lock();
@@ -85,5 +104,14 @@ mod tests {
         recent.record_certificate("ada", &[], at(70));
         assert_eq!(recent.first_rejected(at(100), |_| false).as_deref(), Some("ada"));
         assert_eq!(recent.first_rejected(at(100), |_| true), None);
+        recent.record_plaintext(IpAddr::from([10, 0, 0, 8]), at(90));
+        let quiet_in = |plaintext, passes| {
+            recent
+                .quiet_in(at(100), plaintext, |_| passes)
+                .map(|left| left.as_secs())
+        };
+        assert_eq!(quiet_in(true, true), Some(50));
+        assert_eq!(quiet_in(false, false), Some(30));
+        assert_eq!(quiet_in(false, true), None);
     }
 }

@@ -52,6 +52,7 @@ pub fn cause_includes_remedy(code: HealthCode) -> bool {
             | C::RevertUnavailable
             | C::FinalizeIncomplete
             | C::SplitBrain
+            | C::ChangeWaiting
     )
 }
 
@@ -75,7 +76,9 @@ fn severity(code: HealthCode) -> HealthSeverity {
         | C::FrequentElections => Warning,
         C::ChangeBlocked | C::TimersUncounted | C::TimersLate | C::TimersFailed | C::Unrecognised => Warning,
         C::PeerUnreachable | C::DiskSpaceLow | C::SlowFsync | C::SlowApply | C::SlowNetwork => Warning,
+        C::CertificateExpiring | C::CaExpiring | C::TokenExpiring => Warning,
         C::HighLatency | C::LogTimeAhead | C::LevelFault => Info,
+        C::ChangeWaiting | C::TlsQuietPeriod | C::LevelPending | C::MembershipPending => Info,
     }
 }
 
@@ -114,7 +117,9 @@ fn remedy(code: HealthCode) -> &'static str {
         | C::RevertUnavailable
         | C::FinalizeIncomplete => "follow the instructions in the cause, and see docs/runbooks/stuck-migration.md",
         C::SplitBrain => "stop one of the clusters immediately, and see docs/runbooks/split-brain.md",
-        C::ChangeBlocked => "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md",
+        C::ChangeBlocked | C::ChangeWaiting => {
+            "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md"
+        }
         C::ClusterPaused => "check its data, then run `seachange resume`",
         C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
         C::BackupGap => "`seachange backup list` shows the entries that can be restored",
@@ -130,6 +135,16 @@ fn remedy(code: HealthCode) -> &'static str {
         C::HighLatency => "sample again while the cluster is under load",
         C::LogTimeAhead => "no action is needed except to keep the clocks synchronized (NTP)",
         C::LevelFault => "upgrade all members and raise the level; `seachange level` shows what prevents that",
+        C::CertificateExpiring => "renew it; see docs/guides/certificates.md",
+        C::CaExpiring => {
+            "rotate the CA, or run `seachange tls distrust` if it is unused; see docs/guides/certificates.md"
+        }
+        C::TokenExpiring => {
+            "find it with `seachange token list`, then create a new one for its principal, or revoke it"
+        }
+        C::TlsQuietPeriod => "the minute starts again whenever such a client connects",
+        C::LevelPending => "to keep a rollback possible, run `seachange level hold`",
+        C::MembershipPending => "`seachange members list` shows the members",
         C::Unrecognised => "upgrade the client",
     }
 }

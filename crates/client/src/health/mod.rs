@@ -33,6 +33,7 @@ pub fn evaluate(observations: &Observations) -> HealthReport {
     let mut findings = rules::problems(observations, &overview, &metrics);
     findings.extend(metrics.iter().flat_map(performance::findings));
     findings.extend(backup::findings(&overview));
+    findings.extend(rules::member_notices(observations));
     findings.extend(rules::notices(&overview));
     HealthReport {
         ok: findings.iter().all(|finding| finding.severity == HealthSeverity::Info),

@@ -37,6 +37,8 @@ pub struct MemberObservation {
     pub status: Result<Status, Unreachable>,
     /// The codes of the status's `troubles`. Releases up to 0.2.0 send none.
     pub problems: Vec<NodeProblem>,
+    /// The status's `notices`. Releases up to 0.2.0 send none.
+    pub notices: Vec<NodeProblem>,
     /// The response to `GET /readyz`, if there was one.
     pub readiness: Option<Readiness>,
     /// The response to `GET /metrics`, if it was requested and received.
@@ -50,6 +52,7 @@ impl MemberObservation {
         MemberObservation {
             status: Ok(status),
             problems: Vec::new(),
+            notices: Vec::new(),
             readiness,
             metrics: None,
         }

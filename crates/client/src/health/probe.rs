@@ -5,7 +5,7 @@ use std::time::Duration;
 use environment::Environment;
 
 use super::{MemberObservation, Observations, Scrape, Unreachable};
-use crate::wire::{Member, NodeProblem, Status, StatusDetails};
+use crate::wire::{Member, Status, StatusDetails, TimerBacklog};
 use crate::{Error, Http, HttpRequest, HttpResponse, Options};
 
 /// The timeout for a member's status, readiness and metrics, which are requested concurrently.
@@ -69,15 +69,16 @@ impl Prober<'_> {
             response.ok()?.json().ok()
         };
         let (status, readiness, metrics) = futures::join!(self.status(member, first), readiness, self.metrics(member));
-        let (status, problems) = match status {
-            Ok((status, problems)) => (Ok(status), problems),
-            Err(error) => (Err(error), Vec::new()),
+        let (status, problems, notices) = match status {
+            Ok(details) => (Ok(details.status), details.problems, details.notices),
+            Err(error) => (Err(error), Vec::new(), Vec::new()),
         };
         MemberObservation {
             readiness: readiness.filter(|_| !matches!(status, Err(Unreachable::OtherNode { .. }))),
             metrics: metrics.filter(|_| status.is_ok()),
             status,
             problems,
+            notices,
         }
     }
 
@@ -87,18 +88,19 @@ impl Prober<'_> {
         response.ok()?.json().ok()
     }
 
-    async fn status(&self, member: &Member, first: &Status) -> Result<(Status, Vec<NodeProblem>), Unreachable> {
+    async fn status(&self, member: &Member, first: &Status) -> Result<StatusDetails, Unreachable> {
         if member.http_address.is_empty() {
-            let own = (member.node == first.node).then(|| (first.clone(), Vec::new()));
+            let own = (member.node == first.node).then(|| StatusDetails::new(first.clone(), TimerBacklog::default()));
             return own.ok_or(Unreachable::NoAddress);
         }
         let response = self.get(member, "/v1/status", MEMBER_TIMEOUT).await;
         let details = response.and_then(|response| response.json::<StatusDetails>());
-        match details.map(|details| (details.status, details.problems)) {
-            Ok((status, problems)) if status.node == member.node && status.cluster == first.cluster => {
-                Ok((status, problems))
-            }
-            Ok((Status { name, cluster, .. }, _)) => Err(Unreachable::OtherNode { name, cluster }),
+        match details {
+            Ok(details) if details.status.node == member.node && details.status.cluster == first.cluster => Ok(details),
+            Ok(StatusDetails {
+                status: Status { name, cluster, .. },
+                ..
+            }) => Err(Unreachable::OtherNode { name, cluster }),
             Err(Error::Unavailable(reason) | Error::OutcomeUnknown(reason)) => Err(Unreachable::Failed(reason)),
             Err(error) => Err(Unreachable::Failed(error.to_string())),
         }

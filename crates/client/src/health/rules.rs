@@ -180,6 +180,26 @@ fn timers(overview: &ClusterOverview) -> impl Iterator<Item = HealthFinding> {
     late.into_iter().chain(failed)
 }
 
+/// Returns the members' notices. A cluster-wide notice is listed once, even if several members report it.
+pub(super) fn member_notices(observations: &Observations) -> Vec<HealthFinding> {
+    let mut findings: Vec<HealthFinding> = Vec::new();
+    for (member, observed) in observations.first.members.iter().zip(&observations.members) {
+        // The severity of a later release's notice is unknown, and must not make the cluster unhealthy.
+        for notice in observed.notices.iter().filter(|it| it.code != HealthCode::Unrecognised) {
+            let finding = HealthFinding::new(notice.code, &notice.cause);
+            if matches!(
+                notice.code,
+                HealthCode::CertificateExpiring | HealthCode::TlsQuietPeriod
+            ) {
+                findings.push(finding.on_node(member.node, &member.name));
+            } else if !findings.contains(&finding) {
+                findings.push(finding);
+            }
+        }
+    }
+    findings
+}
+
 /// Returns the cluster-wide findings that do not make the cluster unhealthy.
 pub(super) fn notices(overview: &ClusterOverview) -> impl Iterator<Item = HealthFinding> {
     let ahead = (overview.log_ahead_ms > CLOCK_SKEW_MS_MAX).then(|| {

@@ -60,6 +60,18 @@ fn matching_members_are_healthy() {
 }
 
 #[test]
+fn shared_notices_are_listed_once() {
+    let notice = |code| NodeProblem::new(code, "soon".into());
+    let findings = check(|it| {
+        it.members[0].notices = vec![notice(CaExpiring), notice(Unrecognised)];
+        it.members[1].notices = vec![notice(CaExpiring), notice(CertificateExpiring)];
+    });
+    assert_eq!(findings, [(CaExpiring, None), (CertificateExpiring, Some(2))]);
+    assert!(!report(|it| it.members[0].notices = vec![notice(TokenExpiring)]).ok);
+    assert!(report(|it| it.members[0].notices = vec![notice(LevelPending)]).ok);
+}
+
+#[test]
 fn each_problem_has_its_code() {
     type Change = fn(&mut Observations);
     let cases: [(Change, HealthCode, Option<u64>); 8] = [

@@ -140,6 +140,7 @@ async fn observe_self(api: &Api, with_metrics: bool) -> MemberObservation {
     MemberObservation {
         status: Ok(details.status),
         problems: details.problems,
+        notices: details.notices,
         readiness: readiness.ok(),
         metrics,
     }

@@ -1,4 +1,4 @@
-//! Metrics that are computed from the replicated state during a scrape: changes and consumer lag.
+//! Metrics that are computed from the replicated state during a scrape: changes, consumer lag and expiry times.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,7 +29,11 @@ pub(super) async fn text(api: &Api) -> String {
     let (cluster, catalog) = (api.cluster.clone(), api.cluster.catalog());
     let partitions: usize = catalog.topics.values().map(|topic| topic.partitions as usize).sum();
     let bytes = (partitions + cluster.consumers().iter().count()) * ITEM_BYTES;
-    api.workers.run_if_large(bytes, move || page(&*cluster).text()).await
+    let mut page = api.workers.run_if_large(bytes, move || page(&*cluster).text()).await;
+    let mut expiry = Page::default();
+    super::expiry::add_metrics(api, &mut expiry);
+    page.push_str(&expiry.text());
+    page
 }
 
 /// Computes the metrics from this node's memory, without reading the disk or taking the state lock.

@@ -45,6 +45,7 @@ pub(super) async fn details(api: &Api, with_failed_timers: bool) -> wire::Status
     let mut details = wire::StatusDetails::new(of_node(api), backlog);
     super::health::set_problems(api, &mut details);
     (details.backup, details.paused) = (crate::backup::status(api), api.cluster.is_paused());
+    details.notices = super::notices::of_node(api, &details.status);
     if with_failed_timers {
         let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(api)).await;
         details.failed_timers = counted.ok().and_then(Result::ok);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use environment::Instant;
-use machine::{Body, Catalog, Level, NodeId, TimeMs};
+use machine::{Body, Catalog, LeaderWait, Level, NodeId, TimeMs};
 
 use crate::raft::MemberView;
 use crate::state::applied_state::AppliedSummary;
@@ -53,6 +53,12 @@ impl Due {
 pub(crate) trait Duty: Send {
     /// Returns the next entry that is due, if any. It is called again after each proposed entry.
     fn next(&mut self, leader_view: &LeaderView<'_>) -> Option<Due>;
+
+    /// Describes the entries that are not due yet, and that no change's blockers explain. It is called after
+    /// [`Duty::next`] has returned `None` for the same view.
+    fn waits(&self, _leader_view: &LeaderView<'_>) -> Vec<LeaderWait> {
+        Vec::new()
+    }
 
     /// Returns the maximum number of entries to propose before moving to the next duty.
     fn entries_max(&self) -> usize {

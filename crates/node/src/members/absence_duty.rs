@@ -29,6 +29,12 @@ impl Absent {
         let gone = self.0.iter().filter(|(_, since)| now - **since >= threshold);
         gone.map(|(node, _)| *node).collect()
     }
+
+    /// Returns the members that were unresponsive at the last observation, each with the time until `threshold`.
+    pub fn countdowns(&self, now: Instant, threshold: Duration) -> BTreeMap<NodeId, Duration> {
+        let left = |(node, since): (&NodeId, &Instant)| (*node, threshold.saturating_sub(now - *since));
+        self.0.iter().map(left).collect()
+    }
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use machine::{
-    Body, Catalog, ChangeStep, Feature, MembershipOptions, NodeId, PlanDirection, PlanMembers, Setting, Stage, Step,
-    may_fail,
+    Body, Catalog, ChangeStep, Feature, LeaderWait, LeaderWaitKind, MembershipOptions, NodeId, PlanDirection,
+    PlanMembers, Setting, Stage, Step, may_fail,
 };
 
 use super::absence_duty::Absent;
@@ -26,7 +26,7 @@ impl Duty for Members {
         if !catalog.has(Feature::Members) {
             return None;
         }
-        let removed_after = Duration::from_secs(catalog.setting(Setting::RemoveDeadSeconds).unwrap_or(0));
+        let removed_after = removed_after(catalog);
         let dead = self.dead.observe(view.members, view.node, view.now, removed_after);
         let lives = |node: &NodeId| crate::raft::is_alive(view.members, view.node, *node);
         let is_ready = |node: &NodeId| *node == view.node || lives(node) && view.caught_up.contains(node);
@@ -46,6 +46,53 @@ impl Duty for Members {
             Due::new(body, "changing the set of voters")
         })
     }
+
+    fn waits(&self, view: &LeaderView<'_>) -> Vec<LeaderWait> {
+        let catalog = view.catalog();
+        if !catalog.has(Feature::Members) || catalog.members_change().is_some() {
+            return Vec::new();
+        }
+        let replacements = catalog
+            .learners
+            .iter()
+            .filter_map(|new| self.replacement_wait(view, *new));
+        let kind = LeaderWaitKind::Membership;
+        let messages = replacements.chain(self.removal_wait(view));
+        messages.map(|message| LeaderWait { kind, message }).collect()
+    }
+}
+
+impl Members {
+    fn replacement_wait(&self, view: &LeaderView<'_>, new: NodeId) -> Option<String> {
+        let old = view.catalog().namesake(new)?;
+        let when = match self.absent.countdowns(view.now, REPLACE_AFTER).get(&old) {
+            None => format!("once node {old} has not responded for {} s", REPLACE_AFTER.as_secs()),
+            Some(left) if left.is_zero() => format!("once node {new} is running and has caught up"),
+            Some(left) => format!("in {} s, unless node {old} responds again", left.as_secs()),
+        };
+        let name = view.catalog().node_name(old);
+        Some(format!(
+            "node {new} joined under the name {name}, and replaces the voter with that name {when}"
+        ))
+    }
+
+    fn removal_wait(&self, view: &LeaderView<'_>) -> Option<String> {
+        let catalog = view.catalog();
+        let threshold = Some(removed_after(catalog)).filter(|threshold| !threshold.is_zero())?;
+        let mut silent = self.dead.countdowns(view.now, threshold);
+        silent.retain(|node, _| catalog.voters.contains(node));
+        let due = without_dead(catalog, &silent.keys().copied().collect())?;
+        let left = silent.values().max()?.as_secs();
+        Some(format!(
+            "{} within {left} s, unless they respond again (remove-dead-seconds)",
+            due.description
+        ))
+    }
+}
+
+/// Returns the time after which unresponsive voters are removed, or zero if they never are.
+fn removed_after(catalog: &Catalog) -> Duration {
+    Duration::from_secs(catalog.setting(Setting::RemoveDeadSeconds).unwrap_or(0))
 }
 
 /// Plans the removal of dead voters if that increases the number of further failures that the cluster tolerates.
@@ -184,6 +231,38 @@ mod tests {
         assert_eq!(due(false, false, long), None, "node 4 has not caught up");
         let after = due(false, true, long);
         assert_eq!(after, Some([1, 2, 4].map(NodeId).into()));
+    }
+
+    #[test]
+    fn pending_replacement_shows_countdown() {
+        let summary = AppliedSummary {
+            catalog: catalog().into(),
+            ..AppliedSummary::default()
+        };
+        let mut duty = Members::default();
+        let mut wait = |third_lives: bool, seconds: u64| {
+            let members = [1, 2, 3, 4].map(|node| MemberView {
+                node: NodeId(node),
+                voter: node < 4,
+                matched: None,
+                alive: node != 3 || third_lives,
+            });
+            let view = LeaderView {
+                summary: &summary,
+                members: &members,
+                caught_up: &BTreeSet::new(),
+                levels: &BTreeMap::new(),
+                node: NodeId(1),
+                now: Instant::default() + Duration::from_secs(seconds),
+                log_time: TimeMs(0),
+            };
+            assert!(duty.next(&view).is_none());
+            duty.waits(&view).remove(0).message
+        };
+        assert!(wait(true, 0).contains("once node 3"));
+        assert!(wait(false, 10).contains("in 30 s"));
+        assert!(wait(false, 22).contains("in 18 s"));
+        assert!(wait(false, 40).contains("once node 4"));
     }
 
     #[test]

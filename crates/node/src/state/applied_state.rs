@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use machine::{
-    Catalog, ChangeId, Comparison, Consumers, Index, Machine, NodeId, Problem, Service, StateDigest, TimeMs,
-    WindowReport,
+    Catalog, ChangeId, Comparison, Consumers, Index, LeaderWait, Machine, NodeId, Problem, Service, StateDigest,
+    TimeMs, WindowReport,
 };
 use parking_lot::{Mutex, RwLock};
 
@@ -89,6 +89,8 @@ pub struct AppliedState {
     service_fault: Mutex<Option<(Service, Problem)>>,
     /// Whether the cluster was restored and has not been resumed.
     paused: AtomicBool,
+    /// The actions that this node's duties were waiting to take when they last ran.
+    pub leader_waits: Mutex<Vec<LeaderWait>>,
     /// The leader's findings about other clusters, and their reports.
     pub cluster_reports: ClusterReports,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is

@@ -23,7 +23,10 @@ async fn await_findings(admin: &Admin, expected: &[(HealthCode, Option<&str>)]) 
     let deadline = environment.clock.now() + Duration::from_secs(60);
     loop {
         let report = admin.health().await.unwrap();
-        let problems = report.findings.iter().filter(|it| it.code != HealthCode::LevelFault);
+        let problems = report
+            .findings
+            .iter()
+            .filter(|it| !matches!(it.code, HealthCode::LevelFault | HealthCode::LevelPending));
         let problems: Vec<_> = problems.map(|it| (it.code, it.name.as_deref())).collect();
         if problems == expected {
             assert_eq!(report.ok, expected.is_empty());

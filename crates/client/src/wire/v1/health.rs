@@ -149,6 +149,20 @@ pub enum HealthCode {
     BackupRetrying,
     /// Entries were purged before they could be uploaded, so they cannot be the target of a restore.
     BackupGap,
+    /// A node's certificate is near the end of its lifetime, or has expired.
+    CertificateExpiring,
+    /// A trusted or intermediate CA is near the end of its lifetime, or has expired.
+    CaExpiring,
+    /// A token is near the end of its lifetime, and its principal has no token that lasts longer.
+    TokenExpiring,
+    /// A membership or TLS change is waiting.
+    ChangeWaiting,
+    /// A TLS change is waiting until a node has seen no incompatible client for a minute.
+    TlsQuietPeriod,
+    /// The level will be raised automatically.
+    LevelPending,
+    /// A voter will be replaced or removed automatically.
+    MembershipPending,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised,

@@ -116,6 +116,10 @@ pub struct StatusDetails {
     /// Whether the cluster was restored from a continuous backup, and has not been resumed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// Conditions that do not affect the node's service yet, such as expiring certificates and waits. They are not among
+    /// the `troubles`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<NodeProblem>,
 }
 
 impl StatusDetails {
@@ -129,6 +133,7 @@ impl StatusDetails {
             problems: Vec::new(),
             backup: None,
             paused: false,
+            notices: Vec::new(),
         }
     }
 }

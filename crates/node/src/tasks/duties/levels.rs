@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use environment::Instant;
-use machine::{Body, Level, next_level};
+use machine::{Body, LeaderWait, LeaderWaitKind, Level, NodeId, next_level};
 use tracing::info;
 
 use crate::background::{Due, Duty, LeaderView};
@@ -16,31 +16,59 @@ pub(crate) struct Levels(Option<(Level, Instant)>);
 
 impl Duty for Levels {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let next = next_level(view.catalog(), &BTreeSet::new(), view.summary.time);
-        // Every member must be alive and report the level itself, because it may have been downgraded since it
-        // registered.
-        let is_known = |level: Level| {
-            let mut others = view.members.iter().filter(|member| member.node != view.node);
-            others.all(|member| member.alive && view.levels.get(&member.node) >= Some(&level))
-        };
-        let Some(next) = next.filter(|next| next.blockers.is_empty() && is_known(next.level)) else {
+        let Some(level) = unblocked_level(view).filter(|level| unconfirmed(view, *level).next().is_none()) else {
             self.0 = None;
             return None;
         };
-        self.0.take_if(|(level, _)| *level != next.level);
+        self.0.take_if(|(awaited, _)| *awaited != level);
         if self.0.is_none() {
             let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
-            info!(level = %next.level, minutes, "every member supports the next level; it will be enabled automatically unless the level is held");
+            info!(%level, minutes, "every member supports the next level; it will be enabled automatically unless the level is held");
         }
-        let (_, since) = *self.0.get_or_insert((next.level, view.now));
+        let (_, since) = *self.0.get_or_insert((level, view.now));
         let is_due = view.now - since >= RAISE_LEVEL_AFTER;
-        is_due.then(|| {
-            Due::new(
-                Body::RaiseLevel(next.level),
-                format!("raising the level to {}", next.level),
-            )
-        })
+        is_due.then(|| Due::new(Body::RaiseLevel(level), format!("raising the level to {}", level)))
     }
+
+    fn waits(&self, view: &LeaderView<'_>) -> Vec<LeaderWait> {
+        let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
+        let message = match self.0 {
+            Some((level, since)) => Some(format!(
+                "level {level} is enabled automatically and permanently in {} s",
+                RAISE_LEVEL_AFTER.saturating_sub(view.now - since).as_secs()
+            )),
+            None => unblocked_level(view).map(|level| {
+                let names: Vec<String> = unconfirmed(view, level)
+                    .map(|node| view.catalog().node_name(node))
+                    .collect();
+                format!(
+                    "level {level} is enabled automatically once every member has been running a binary that supports \
+                     it for {minutes} minutes: waiting for {}",
+                    names.join(" and ")
+                )
+            }),
+        };
+        let kind = LeaderWaitKind::Level;
+        message
+            .map(|message| LeaderWait { kind, message })
+            .into_iter()
+            .collect()
+    }
+}
+
+/// Returns the next level if the registrations allow it.
+fn unblocked_level(view: &LeaderView<'_>) -> Option<Level> {
+    let next = next_level(view.catalog(), &BTreeSet::new(), view.summary.time)?;
+    next.blockers.is_empty().then_some(next.level)
+}
+
+/// Returns the members that are down or do not report `level` themselves. They may have been downgraded since they
+/// registered.
+fn unconfirmed<'v>(view: &'v LeaderView<'_>, level: Level) -> impl Iterator<Item = NodeId> + 'v {
+    let (me, levels) = (view.node, view.levels);
+    let others = view.members.iter().filter(move |member| member.node != me);
+    let others = others.filter(move |member| !member.alive || levels.get(&member.node) < Some(&level));
+    others.map(|member| member.node)
 }
 
 #[cfg(test)]
@@ -48,7 +76,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::time::Duration;
 
-    use machine::{Catalog, Node, NodeId, TimeMs};
+    use machine::{Catalog, Node, TimeMs};
 
     use super::*;
     use crate::raft::MemberView;
@@ -57,6 +85,11 @@ mod tests {
     /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
     /// registered the level `registered`, and its running binary reports `reported`.
     fn due_at(levels: &mut Levels, level: u16, registered: u16, reported: u16, now: Duration) -> Option<Body> {
+        check(levels, level, registered, reported, now).0
+    }
+
+    /// Like [`due_at`], but also returns the description of the wait.
+    fn check(levels: &mut Levels, level: u16, registered: u16, reported: u16, now: Duration) -> (Option<Body>, String) {
         let knows = |level: u16| Node {
             nonce: 1,
             name: "a".into(),
@@ -93,7 +126,19 @@ mod tests {
             now: Instant::default() + now,
             log_time: TimeMs(0),
         };
-        levels.next(&view).map(|due| due.body)
+        let due = levels.next(&view).map(|due| due.body);
+        (due, levels.waits(&view).into_iter().map(|wait| wait.message).collect())
+    }
+
+    #[test]
+    fn wait_shows_blocker_or_countdown() {
+        let mut levels = Levels::default();
+        let mut wait =
+            |registered, reported, now| check(&mut levels, 1, registered, reported, Duration::from_secs(now)).1;
+        assert_eq!(wait(1, 1, 0), "", "the level has a blocker of its own");
+        assert!(wait(2, 1, 0).ends_with("waiting for a"));
+        assert!(wait(2, 2, 0).ends_with(" 600 s"));
+        assert!(wait(2, 2, 45).ends_with(" 555 s"));
     }
 
     #[test]

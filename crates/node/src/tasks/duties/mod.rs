@@ -65,6 +65,7 @@ impl DutyLoop {
         while self.watch.changed().await {
             let (view, now) = (self.group.view(), self.watch.now());
             let caught_up = self.followers.observe(&view.members, &self.log, view.last, now);
+            let mut waits = Vec::new();
             for duty in &mut duties {
                 for _ in 0..duty.entries_max() {
                     let (summary, members) = (self.watch.state.summary(), self.group.view().members);
@@ -78,10 +79,14 @@ impl DutyLoop {
                         now: self.watch.now(),
                         log_time: self.clocks.log_time(),
                     };
-                    let Some(due) = duty.next(&leader_view) else { break };
+                    let Some(due) = duty.next(&leader_view) else {
+                        waits.extend(duty.waits(&leader_view));
+                        break;
+                    };
                     self.propose(due, &mut last_error).await;
                 }
             }
+            *self.watch.state.leader_waits.lock() = waits;
         }
     }
 

@@ -184,7 +184,9 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>
     } else {
         ""
     };
-    let ahead = health::log_time_notice(&report.findings).map_or_else(String::new, |text| format!("\n{text}"));
+    let ahead = health::notes(&report.findings)
+        .map(|text| format!("\n{text}"))
+        .collect::<String>();
     format!("{table}\n{note}\n{summary}{ahead}")
 }
 

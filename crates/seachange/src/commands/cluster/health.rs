@@ -100,10 +100,31 @@ pub(super) fn summary(finding: &HealthFinding) -> String {
     }
 }
 
-/// Returns the notice that log time is ahead of the clocks, if the report has one.
-pub(super) fn log_time_notice(findings: &[HealthFinding]) -> Option<String> {
-    let notice = findings.iter().find(|it| it.code == HealthCode::LogTimeAhead)?;
-    Some(format!("Note: {}; {}.", notice.cause, notice.remedy))
+/// Returns the notices about log time and about waits, one sentence each.
+pub(super) fn notes(findings: &[HealthFinding]) -> impl Iterator<Item = String> {
+    use HealthCode as C;
+    let shown = [
+        C::LogTimeAhead,
+        C::ChangeWaiting,
+        C::TlsQuietPeriod,
+        C::LevelPending,
+        C::MembershipPending,
+    ];
+    let notices = findings.iter().filter(move |it| shown.contains(&it.code));
+    notices.map(|notice| {
+        if health::cause_includes_remedy(notice.code) {
+            format!("Note: {}.", notice.cause)
+        } else {
+            format!("Note: {}; {}.", notice.cause, notice.remedy)
+        }
+    })
+}
+
+/// Returns the current text of the countdowns with this code. They only supplement other output, so the list is empty
+/// if no node provides a health report.
+pub(crate) async fn countdowns(admin: &Admin, code: HealthCode) -> Vec<String> {
+    let findings = admin.health().await.into_iter().flat_map(|report| report.findings);
+    findings.filter(|it| it.code == code).map(|it| it.cause).collect()
 }
 
 #[cfg(test)]

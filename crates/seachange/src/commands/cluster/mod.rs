@@ -1,7 +1,7 @@
 //! Commands that inspect and configure the cluster.
 
 pub mod doctor;
-mod health;
+pub(crate) mod health;
 pub mod level;
 pub mod settings;
 pub mod status;

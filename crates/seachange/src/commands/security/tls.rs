@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{AnyChange, Stage, TlsInfo, TlsRequest};
+use client::wire::{AnyChange, HealthCode, Stage, TlsInfo, TlsRequest};
 use credentials::Certificate;
 use environment::Environment;
 use machine::PlanSecurity;
@@ -13,9 +13,14 @@ use machine::PlanSecurity;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::{home, output};
+use crate::commands::cluster::health;
 
 /// Poll interval while waiting for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The time for which blockers are not printed. Running members report their readiness sooner.
+const BLOCKER_DELAY: Duration = Duration::from_secs(2);
+/// The time between two lines of a countdown.
+const COUNTDOWN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Commands of `tls`.
 #[derive(Debug, clap::Subcommand)]
@@ -145,6 +150,8 @@ impl ChangeArguments {
 /// Waits until a change takes effect or ends, and prints its blockers in the meantime.
 async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
     let mut reported = BTreeSet::new();
+    let shows_from = environment.clock.now() + BLOCKER_DELAY;
+    let mut next_countdown = shows_from;
     loop {
         let all = admin.all_changes().await?;
         let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
@@ -153,11 +160,16 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
         if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
             return Ok(change);
         }
+        let now = environment.clock.now();
         for blocker in &change.blockers {
-            // Blockers that are not specific to a member clear quickly without intervention, so they are not printed.
-            if !is_quiet && blocker.node.is_some() && reported.insert(blocker.what.clone()) {
+            if !is_quiet && now >= shows_from && reported.insert(blocker.what.clone()) {
                 output::progress(format!("change {id} is waiting: {}", blocker.what));
             }
+        }
+        if !is_quiet && now >= next_countdown {
+            let countdowns = health::countdowns(admin, HealthCode::TlsQuietPeriod).await;
+            countdowns.iter().for_each(output::progress);
+            next_countdown = now + COUNTDOWN_INTERVAL;
         }
         environment.sleep(POLL_INTERVAL).await;
     }

@@ -4,7 +4,8 @@ mod splits;
 
 use client::Admin;
 use client::wire::{
-    AnyChange, Blocker, ChangeEvent, ChangeRecord, Code, NodeReadiness, RehearsalRecord, RevertedAt, Stage, StepTaken,
+    AnyChange, Blocker, ChangeEvent, ChangeRecord, Code, HealthCode, NodeReadiness, RehearsalRecord, RevertedAt, Stage,
+    StepTaken,
 };
 use environment::Environment;
 
@@ -12,6 +13,7 @@ use super::change_progress::{OutputMode, Watch};
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
+use crate::commands::cluster::health;
 
 /// The subcommands of `change`.
 #[derive(Debug, clap::Subcommand)]
@@ -196,7 +198,7 @@ async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Res
     let change = match admin.change(arguments.change).await {
         Err(error) if error.code() == Code::UnknownChange => {
             return match other(&admin, arguments.change).await? {
-                Some(change) => show_other(&change, arguments.cluster.json),
+                Some(change) => show_other(&admin, &change, arguments.cluster.json).await,
                 None => Err(error.into()),
             };
         }
@@ -218,11 +220,14 @@ async fn other(admin: &Admin, id: u64) -> anyhow::Result<Option<AnyChange>> {
     Ok(all(admin).await?.into_iter().find(|change| change.id == id))
 }
 
-fn show_other(change: &AnyChange, json: bool) -> anyhow::Result<()> {
+async fn show_other(admin: &Admin, change: &AnyChange, json: bool) -> anyhow::Result<()> {
     if json {
         return output::json(change);
     }
     let mut lines = vec![format!("change {}: {}, {}", change.id, change.subject, change.stage)];
+    if change.kind == "security" && !change.blockers.is_empty() {
+        lines.extend(health::countdowns(admin, HealthCode::TlsQuietPeriod).await);
+    }
     lines.extend(common(&change.blockers, &change.readiness, &change.history));
     output::line(output::joined(&lines))
 }
@@ -330,7 +335,7 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
     let admin = arguments.cluster.admin(&environment)?;
     let change = other(&admin, arguments.change).await?;
     if let Some(change) = change.filter(|change| change.kind != "application") {
-        return show_other(&change, arguments.cluster.json);
+        return show_other(&admin, &change, arguments.cluster.json).await;
     }
     Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
         .until(&admin, arguments.change, |change| change.stage.is_final())

@@ -62,11 +62,13 @@ pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Resul
     Ok(blocking.map(health::summary).collect())
 }
 
-/// Returns whether a finding makes it unsafe to stop a node. Timer problems do not, because an upgrade may be needed to
-/// fix them.
+/// Returns whether a finding makes it unsafe to stop a node. Timer problems and expiring credentials do not, because
+/// a rolling restart may be how the operator fixes them.
 fn blocks_restart(finding: &HealthFinding) -> bool {
-    use HealthCode::{TimersFailed, TimersLate, TimersUncounted};
-    finding.severity != HealthSeverity::Info && !matches!(finding.code, TimersLate | TimersFailed | TimersUncounted)
+    use HealthCode as C;
+    let is_timers = matches!(finding.code, C::TimersLate | C::TimersFailed | C::TimersUncounted);
+    let is_expiry = matches!(finding.code, C::CertificateExpiring | C::CaExpiring | C::TokenExpiring);
+    finding.severity != HealthSeverity::Info && !is_timers && !is_expiry
 }
 
 /// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.
@@ -85,7 +87,7 @@ pub(crate) async fn member_past(
 
 #[cfg(test)]
 mod tests {
-    use client::wire::{FailedTimers, TimerBacklog};
+    use client::wire::{FailedTimers, NodeProblem, TimerBacklog};
 
     use super::*;
     use crate::commands::cluster::health::tests::{report, stop};
@@ -100,5 +102,17 @@ mod tests {
         });
         let blocking: Vec<bool> = report.findings.iter().map(blocks_restart).collect();
         assert_eq!(blocking, [true, false, false, false]);
+    }
+
+    #[test]
+    fn expiring_credentials_do_not_block_restarts() {
+        for code in [
+            HealthCode::CertificateExpiring,
+            HealthCode::CaExpiring,
+            HealthCode::TokenExpiring,
+        ] {
+            let report = report(|it| it.members[0].notices = vec![NodeProblem::new(code, "soon".into())]);
+            assert!(!report.ok && !blocks_restart(&report.findings[0]), "{code:?}");
+        }
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn describe(view: &View) -> String {
     }
     parts.extend(view.roll.as_ref().map(roll));
     parts.extend(clients(overview));
-    parts.extend(health::log_time_notice(&view.findings));
+    parts.extend(health::notes(&view.findings));
     parts.push(verdict(view));
     parts.join("\n\n")
 }

@@ -1,0 +1,54 @@
+//! The conditions that a node reports although they do not keep it from serving: expiring credentials, and waits.
+
+use client::wire::{HealthCode, NodeProblem, Role, Status};
+use machine::{Catalog, LeaderWait, LeaderWaitKind, Stage};
+
+use super::expiry;
+use crate::service::Api;
+
+/// Returns the notices of this node, whose status is `own`.
+pub(super) fn of_node(api: &Api, own: &Status) -> Vec<NodeProblem> {
+    let catalog = api.cluster.catalog();
+    let mut notices = expiry::warnings(api, &catalog, &own.name);
+    if own.role == Role::Leader {
+        notices.extend(waiting_changes(api, &catalog));
+        notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));
+    }
+    notices.extend(quiet_period(api, &catalog, &own.name));
+    notices
+}
+
+/// Returns the blockers of the running membership and TLS changes. The other kinds have findings of their own.
+fn waiting_changes(api: &Api, catalog: &Catalog) -> Vec<NodeProblem> {
+    let members = catalog.members_change().map(|(id, ..)| id);
+    let running = members.into_iter().chain(catalog.security_change().map(|(id, ..)| id));
+    let notices = running.flat_map(|id| {
+        let blockers = machine::change::report(catalog, id, api.now().log).blockers.into_iter();
+        blockers.map(move |blocker| format!("change {id} is waiting: {}", blocker.kind))
+    });
+    notices.map(|cause| NodeProblem::new(HealthCode::ChangeWaiting, cause)).collect()
+}
+
+fn leader_wait(wait: LeaderWait) -> NodeProblem {
+    let code = match wait.kind {
+        LeaderWaitKind::Level => HealthCode::LevelPending,
+        LeaderWaitKind::Membership => HealthCode::MembershipPending,
+    };
+    NodeProblem::new(code, wait.message)
+}
+
+/// Returns the countdown until this node's recent clients no longer block the planned TLS change. It is not part of
+/// the blocker, because every update of a blocker is a log entry.
+fn quiet_period(api: &Api, catalog: &Catalog, name: &str) -> Option<NodeProblem> {
+    let (id, change, planned) = catalog.security_change()?;
+    if change.stage == Stage::Switched {
+        return None;
+    }
+    let distrusted = planned.after.distrusted.iter().map(|digest| digest.0).collect();
+    let left = api.authenticator.tls()?.quiet_period_left(planned.after.tls_only, distrusted)?;
+    let cause = format!(
+        "change {id} needs one minute without a client that it would reject; on node {name}, that minute ends in {} s",
+        left.as_millis().div_ceil(1000)
+    );
+    Some(NodeProblem::new(HealthCode::TlsQuietPeriod, cause))
+}
