@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{Code, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
-use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
+use machine::{Body, Catalog, Decision, Feature, Index, NextLevel, NodeId, RaiseWithout, next_level};
 
 use crate::apps::changes;
-use crate::codes::ApiError;
+use crate::codes::{self, ApiError};
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::members;
 use crate::service::{Api, Written};
@@ -104,7 +104,7 @@ pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDec
 /// Hold the level
 ///
 /// Until the hold is released, the level is not raised automatically and cannot be raised manually. Every member can
-/// therefore still be downgraded to its old binary.
+/// therefore still be downgraded to its old binary. The hold survives such a downgrade.
 #[utoipa::path(
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
     responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), ControlProblems),
@@ -114,11 +114,34 @@ pub(crate) async fn hold(api: Api, request: Request) -> Result<Written<LevelDeci
     let (_, catalog) = api.fresh_catalog().await?;
     if catalog.hold_level().is_empty() && !catalog.is_level_held() {
         return Err(refused(
-            "the level does not need a hold: no member supports a higher level".to_owned(),
+            "the level does not need a hold: no member supports a higher level; to hold it during an upgrade, use \
+             `seachange roll --hold`"
+                .to_owned(),
         ));
     }
-    api.propose_registrations(request, Catalog::hold_level, |index| decided(&api, index))
-        .await
+    let respond = |index| decided(&api, index);
+    let status = api.cluster.status();
+    match status.leader.filter(|leader| *leader != status.node) {
+        Some(leader) if !catalog.has(Feature::Access) => {
+            let index = hold_through_peer(&api, &catalog, leader).await?;
+            Ok(Written::Applied(index, respond(index)))
+        }
+        Some(_) | None => api.propose_registrations(request, Catalog::hold_level, respond).await,
+    }
+}
+
+/// Proposes the hold over the peer protocol, because a leader of release 0.1.0 has no route to which the request could
+/// be forwarded. The entries name no principal, so this must be used only at a level without access control.
+async fn hold_through_peer(api: &Api, catalog: &Catalog, leader: NodeId) -> Result<Index, ApiError> {
+    for registration in catalog.hold_level() {
+        let decision = api.cluster.propose_to(leader, &Body::RegisterNode(registration)).await;
+        // A hold is idempotent, so the client can repeat the request after any failure.
+        let unavailable = |error| ApiError::new(Code::Unavailable, format!("cannot hold the level: {error}"));
+        if let Decision::Refused { code, reason } = decision.map_err(unavailable)? {
+            return Err(codes::from_rejection(code, &reason));
+        }
+    }
+    Ok(api.fresh_catalog().await?.0)
 }
 
 /// Release the hold on the level

@@ -12,6 +12,7 @@ pub(crate) mod fitness;
 pub(crate) mod fitness_task;
 pub(crate) mod followers;
 pub(crate) mod leadership;
+pub(crate) mod level_hold;
 pub(crate) mod probes;
 pub(crate) mod recovery;
 pub(crate) mod registration;

@@ -1,10 +1,13 @@
 //! `seachange level`: shows and controls the level, which is the set of features that the cluster enables once all its
 //! binaries support them.
 
-use client::wire::{LevelInfo, RaiseRequest};
+use client::Admin;
+use client::wire::{Code, HealthCode, LevelDecided, LevelInfo, RaiseRequest};
 use environment::Environment;
 
+use super::health;
 use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
 use crate::cli::output;
 
 /// The subcommands of `level`.
@@ -46,8 +49,13 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::Show(cluster) => {
-                let level = cluster.admin(&environment)?.level().await?;
-                cluster.print(&level, describe(&level))
+                let admin = cluster.admin(&environment)?;
+                let level = admin.level().await?;
+                let mut countdown = None;
+                if !cluster.json && level.next.as_ref().is_some_and(|next| next.blockers.is_empty()) {
+                    countdown = health::countdowns(&admin, HealthCode::LevelPending).await.pop();
+                }
+                cluster.print(&level, describe(&level, countdown))
             }
             Command::Raise {
                 dry_run,
@@ -55,7 +63,7 @@ impl Command {
                 cluster,
             } => raise(RaiseRequest { without, dry_run }, &cluster, &environment).await,
             Command::Hold(cluster) => {
-                let decided = cluster.admin(&environment)?.hold_level().await?;
+                let decided = hold(&cluster.admin(&environment)?).await.map_err(hold_error)?;
                 let text = format!(
                     "level {} is held: release it with seachange level release",
                     decided.level
@@ -68,6 +76,34 @@ impl Command {
             }
         }
     }
+}
+
+/// Holds the level. If the first node runs release 0.1.0, which has no such route, tries the other members.
+pub(crate) async fn hold(admin: &Admin) -> Result<LevelDecided, client::Error> {
+    let unsupported = match admin.hold_level().await {
+        Err(error) if error.code() == Code::NotFound => error,
+        result => return result,
+    };
+    let status = admin.status().await?;
+    for member in status
+        .members
+        .iter()
+        .filter(|member| !member.binary.starts_with("0.1."))
+    {
+        match admin.at(&member.http_address)?.hold_level().await {
+            Err(error) if error.code() == Code::NotFound => {}
+            result => return result,
+        }
+    }
+    Err(unsupported)
+}
+
+fn hold_error(error: client::Error) -> anyhow::Error {
+    if error.code() != Code::NotFound {
+        return error.into();
+    }
+    let what = "cannot hold the level, because no member runs a release that can record the hold";
+    CliError::failed(what, "Upgrade one node first, or upgrade with `seachange roll --hold`.").into()
 }
 
 async fn raise(request: RaiseRequest, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
@@ -96,7 +132,7 @@ async fn raise(request: RaiseRequest, cluster: &ClusterFlags, environment: &Envi
     }
 }
 
-fn describe(info: &LevelInfo) -> String {
+fn describe(info: &LevelInfo, countdown: Option<String>) -> String {
     let mut lines = vec![format!("level {}", info.level)];
     let raised = info.raised.iter().map(|raised| {
         let index = output::grouped(raised.index);
@@ -111,11 +147,14 @@ fn describe(info: &LevelInfo) -> String {
     lines.push(String::new());
     match &info.next {
         None => lines.push("No member supports a higher level.".to_owned()),
-        Some(next) if next.blockers.is_empty() => lines.push(format!(
-            "Level {} is available: seachange level raise. It is enabled automatically ten minutes after it \
-                 became available.",
-            next.level
-        )),
+        Some(next) if next.blockers.is_empty() => {
+            let countdown = countdown
+                .unwrap_or_else(|| "it is enabled automatically ten minutes after it became available".to_owned());
+            lines.push(format!(
+                "Level {} is available: seachange level raise. Otherwise, {countdown}.",
+                next.level
+            ));
+        }
         Some(next) => {
             lines.push(format!("Level {} is blocked:", next.level));
             lines.extend(next.blockers.iter().map(|blocker| format!("- {}", blocker.what)));
@@ -141,7 +180,7 @@ mod tests {
             "nodes": [{"node": 1, "name": "a", "binary": "0.1.0", "knows": 1}],
             "next": {"level": 2, "blockers": [{"node": 1, "name": "a", "since_ms": 0, "what": "a supports levels up to 1"}]}
         });
-        let text = describe(&serde_json::from_value(info).unwrap());
+        let text = describe(&serde_json::from_value(info).unwrap(), None);
         expect_test::expect![[r#"
             level 1
 

@@ -1,6 +1,7 @@
 //! Compatibility of this version with the released binaries, which `cargo xtask releases` provides.
 
 mod command_line;
+mod held_upgrade;
 mod levels;
 mod new_features;
 mod rolling;

@@ -1,11 +1,12 @@
 //! `seachange roll`: restarts a running cluster one node at a time, for example to apply a new binary or new settings.
 
-use std::collections::BTreeSet;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
+mod hold;
+mod restart_command;
+mod versions;
+
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::Context;
 use client::Admin;
 use client::health::Scrape;
 use client::wire::{Member, Status};
@@ -16,11 +17,15 @@ use serde_json::json;
 use crate::cli::connection::{self, ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
-use crate::cli::quantity;
+use crate::cli::{output, quantity};
 use crate::commands::cluster::status;
+use versions::ExpectedVersion;
 
 /// Poll interval while a node restarts.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time between two lines about a wait.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Number of consecutive health checks that must pass. A node that has just started may detect a problem only when it
 /// applies its first entries.
@@ -31,21 +36,32 @@ const REQUIRED_HEALTHY_CHECKS: u32 = 4;
 #[command(after_help = "\
 Examples:
   seachange roll --restart 'ssh {host} systemctl restart seachange'
+  seachange roll --hold --expect-version 0.3.0 --restart 'ssh {host} systemctl restart seachange'
   seachange roll --dry-run
 
 Followers are restarted first, and the leader last. Before each restart, the cluster must be healthy (seachange status --check).
+Expiring credentials and late or failed timers do not count. If one node's version changes, all nodes must end on that version.
 The command stops at the first problem and prints how to resume.")]
 pub struct Arguments {
     /// Shell command that restarts a node; {host}, {name} and {http} are replaced with the node's values. If omitted,
     /// wait for you to restart each node
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub restart: Option<String>,
+    /// Hold the level from the first upgraded node on, so that a rollback stays possible until `seachange level release`
+    #[arg(long)]
+    pub hold: bool,
+    /// Stop if a node runs another version after its restart [default: the version of the first node whose version changes]
+    #[arg(long, value_name = "VERSION")]
+    pub expect_version: Option<String>,
     /// List the steps without running them
     #[arg(long)]
     pub dry_run: bool,
     /// Resume the rolling restart begun at TIME; nodes that have started since then are skipped
     #[arg(long, value_name = "TIME", value_parser = parse_time_ms)]
     pub since: Option<u64>,
+    /// With --since, also restart these nodes, which may have crashed since TIME; comma-separated names or ids
+    #[arg(long, value_name = "NODES", value_delimiter = ',', requires = "since")]
+    pub remaining: Vec<String>,
     /// Time limit for each node to start serving again, and for the cluster to become healthy
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = quantity::seconds)]
     pub wait: u64,
@@ -65,7 +81,9 @@ impl Arguments {
         let admin = self.cluster.admin(&environment)?;
         let status = admin.status().await.map_err(explain)?;
         self.check_outage(&status)?;
-        let roll = Roll {
+        let mut roll = Roll {
+            pending: None,
+            expected: ExpectedVersion::new(self.expect_version.clone()),
             since_ms: self.since.unwrap_or_else(|| environment.clock.wall_ms()),
             admin,
             environment,
@@ -78,7 +96,8 @@ impl Arguments {
                 roll.run().await
             }
         });
-        done.await.map_err(|error| roll.stopped(&error))
+        let done = done.await;
+        done.map_err(|error| roll.stopped(&error))
     }
 
     fn check_outage(&self, status: &Status) -> Result<(), CliError> {
@@ -96,41 +115,91 @@ struct Roll {
     admin: Admin,
     environment: Environment,
     since_ms: u64,
+    /// The names of the members that have not been restarted yet, by id. `None` until the members are selected.
+    pending: Option<BTreeMap<u64, String>>,
+    expected: ExpectedVersion,
+}
+
+struct Wait {
+    deadline: Instant,
+    next_progress: Instant,
+}
+
+/// A member's running process.
+struct Process {
+    version: String,
+    /// The start time on this machine's clock. It is derived from the uptime, so that the clocks need not agree.
+    started_ms: u64,
 }
 
 impl Roll {
-    async fn run(&self) -> anyhow::Result<()> {
-        let mut pending = self.pending().await?;
+    async fn run(&mut self) -> anyhow::Result<()> {
+        if self.arguments.hold {
+            hold::hold(&self.admin).await.map_err(explain)?;
+        }
+        // The members are selected only once, because a node that later crashes and restarts would look as if it had
+        // been restarted, although the restart command has not run for it.
+        let mut pending = BTreeMap::new();
+        for member in self.wait_until_healthy().await?.members {
+            if self.needs_restart(&member, &self.wait_for_process(&member, 0).await?) {
+                pending.insert(member.node, member.name);
+            }
+        }
         self.record_start_time(Some(self.since_ms)).await;
         loop {
-            let mut left = self.wait_until_healthy().await?.members;
-            left.retain(|member| pending.contains(&member.node));
+            self.pending = Some(pending.clone());
+            let members = self.wait_until_healthy().await?.members;
+            let left = || members.iter().filter(|member| pending.contains_key(&member.node));
             // The order is recomputed each time, because leadership moves away from a node that stops.
-            left.sort_by_key(|member| (member.leader, member.node));
-            let Some(member) = left.first() else {
-                self.record_start_time(None).await;
-                let text = "all nodes were restarted, and the cluster is healthy";
-                return self.arguments.cluster.print(&json!({"done": true}), text);
+            let Some(member) = left().min_by_key(|member| (member.leader, member.node)) else {
+                return self.finish(&members).await;
             };
-            self.restart(member, left.len() - 1).await?;
+            let before = self.wait_for_process(member, 0).await?;
+            let after = self.restart(member, left().count() - 1).await?;
+            if self.arguments.hold {
+                hold::hold_through(member, &self.admin, &self.environment, self.deadline()).await?;
+            }
+            self.expected
+                .check_restart(&member.name, &before.version, &after.version)?;
             pending.remove(&member.node);
         }
     }
 
-    /// Returns the members to restart. The set is computed only once, because a node that later crashes and restarts
-    /// would look as if it had been restarted, although the restart command has not run for it.
-    async fn pending(&self) -> anyhow::Result<BTreeSet<u64>> {
-        'retry: loop {
-            let mut pending = BTreeSet::new();
-            for member in self.wait_until_healthy().await?.members {
-                match self.has_started_since(&member, self.since_ms).await {
-                    Some(true) if self.arguments.since.is_some() => {}
-                    Some(_) => drop(pending.insert(member.node)),
-                    None => continue 'retry,
-                }
-            }
-            return Ok(pending);
+    fn needs_restart(&self, member: &Member, process: &Process) -> bool {
+        let is_member = |it: &String| *it == member.name || *it == member.node.to_string();
+        self.arguments.since.is_none()
+            || process.started_ms < self.since_ms
+            || self.arguments.remaining.iter().any(is_member)
+            || !self.expected.accepts(&process.version)
+    }
+
+    /// Checks the members' versions, and prints the result.
+    async fn finish(&self, members: &[Member]) -> anyhow::Result<()> {
+        let mut versions = BTreeMap::new();
+        for member in members {
+            let is_ambiguous = members
+                .iter()
+                .any(|it| it.name == member.name && it.node != member.node);
+            let name = if is_ambiguous {
+                member.node.to_string()
+            } else {
+                member.name.clone()
+            };
+            versions.insert(name, self.wait_for_process(member, 0).await?.version);
         }
+        let mut lines = vec![self.expected.check_all(&versions)?];
+        let mut held_level = None;
+        if self.arguments.hold {
+            held_level = hold::hold(&self.admin).await.map_err(explain)?;
+            lines.push(match held_level {
+                Some(level) => format!("level {level} is held: release it with seachange level release"),
+                None => "the level needs no hold, because it cannot rise with these versions".to_owned(),
+            });
+        }
+        self.record_start_time(None).await;
+        lines.push("all nodes were restarted, and the cluster is healthy".to_owned());
+        let result = json!({"done": true, "versions": versions, "held_level": held_level});
+        self.arguments.cluster.print(&result, output::joined(&lines))
     }
 
     /// Records the start time of the rolling restart in the log, for `seachange status`. A cluster at level 1 does not
@@ -147,7 +216,11 @@ impl Roll {
         let mut members = status.members;
         members.sort_by_key(|member| (member.leader, member.node));
         for member in &members {
-            if self.arguments.since.is_some() && self.has_started_since(member, self.since_ms).await == Some(true) {
+            if self
+                .process_of(member)
+                .await
+                .is_some_and(|process| !self.needs_restart(member, &process))
+            {
                 continue;
             }
             let command = self.command_for(member)?;
@@ -161,7 +234,8 @@ impl Roll {
         Ok(())
     }
 
-    async fn restart(&self, member: &Member, left: usize) -> anyhow::Result<()> {
+    /// Restarts a member, and returns its new process.
+    async fn restart(&self, member: &Member, left: usize) -> anyhow::Result<Process> {
         let Member { name, http_address, .. } = member;
         let cluster = &self.arguments.cluster;
         let requested_ms = self.environment.clock.wall_ms();
@@ -169,35 +243,33 @@ impl Roll {
             Some(command) => {
                 let step = json!({"node": member.node, "name": name, "restarting": true});
                 cluster.print(&step, format!("restarting {name} ({http_address}); {left} left"))?;
-                // A separate process group keeps Ctrl-C from reaching the restart command. This program exits after the
-                // command finishes.
-                let status = Command::new("sh").args(["-c", &command]).process_group(0).status();
-                let status = status.context("cannot run the shell (sh)")?;
-                anyhow::ensure!(
-                    status.success(),
-                    "the restart command for {name} failed ({status}): {command}"
-                );
+                restart_command::run(&command, name)?;
             }
             None => {
                 let step = json!({"node": member.node, "name": name, "waiting": true});
                 cluster.print(&step, format!("restart {name} ({http_address}) now; {left} left"))?;
             }
         }
-        let deadline = self.deadline();
-        while self.has_started_since(member, requested_ms).await != Some(true) {
-            anyhow::ensure!(
-                self.environment.clock.now() < deadline,
-                "{name} ({http_address}) did not restart within {} s",
-                self.arguments.wait
-            );
-            self.environment.sleep(POLL_INTERVAL).await;
+        self.wait_for_process(member, requested_ms).await
+    }
+
+    /// Waits until the member responds from a process that started at or after `since_ms`.
+    async fn wait_for_process(&self, member: &Member, since_ms: u64) -> anyhow::Result<Process> {
+        let mut wait = self.begin_wait();
+        let verb = if since_ms == 0 { "responded" } else { "restarted" };
+        loop {
+            match self.process_of(member).await {
+                Some(process) if process.started_ms >= since_ms => return Ok(process),
+                Some(_) | None => {}
+            }
+            let blocker = format!("{} ({}) has not {verb}", member.name, member.http_address);
+            self.pause(&mut wait, &blocker).await?;
         }
-        Ok(())
     }
 
     /// Waits until the cluster is healthy, and returns its status.
     async fn wait_until_healthy(&self) -> anyhow::Result<Status> {
-        let deadline = self.deadline();
+        let mut wait = self.begin_wait();
         let mut healthy_checks = 0;
         loop {
             let problems = status::problems(&self.admin, &self.environment).await;
@@ -214,23 +286,43 @@ impl Roll {
                 Err(error) => format!("{error:#}"),
             };
             healthy_checks = 0;
-            anyhow::ensure!(
-                self.environment.clock.now() < deadline,
-                "the cluster is not healthy: {problems}"
-            );
-            self.environment.sleep(POLL_INTERVAL).await;
+            self.pause(&mut wait, &format!("the cluster is not healthy: {problems}"))
+                .await?;
         }
+    }
+
+    fn begin_wait(&self) -> Wait {
+        Wait {
+            deadline: self.deadline(),
+            next_progress: self.environment.clock.now() + PROGRESS_INTERVAL,
+        }
+    }
+
+    /// Sleeps until the next poll, and occasionally prints the blocker. Fails with the blocker at the deadline.
+    async fn pause(&self, wait: &mut Wait, blocker: &str) -> anyhow::Result<()> {
+        let now = self.environment.clock.now();
+        anyhow::ensure!(now < wait.deadline, "{blocker} (waited {} s)", self.arguments.wait);
+        if now >= wait.next_progress && !self.arguments.cluster.json {
+            output::progress(format!(
+                "waiting up to {} s more: {blocker}",
+                (wait.deadline - now).as_secs()
+            ));
+            wait.next_progress = now + PROGRESS_INTERVAL;
+        }
+        self.environment.sleep(POLL_INTERVAL).await;
+        Ok(())
     }
 
     fn deadline(&self) -> Instant {
         self.environment.clock.now() + Duration::from_secs(self.arguments.wait)
     }
 
-    /// Returns whether the member's process started at or after `since_ms`, or `None` if the member does not report its
-    /// uptime. Uses the uptime so that the clocks need not agree.
-    async fn has_started_since(&self, member: &Member, since_ms: u64) -> Option<bool> {
-        let status = connection::fetch_status(&member.http_address, &self.environment).await;
-        let uptime_ms = match status.ok()?.process_ms {
+    /// Returns `None` if the member does not report its uptime.
+    async fn process_of(&self, member: &Member) -> Option<Process> {
+        let status = connection::fetch_status(&member.http_address, &self.environment)
+            .await
+            .ok()?;
+        let uptime_ms = match status.process_ms {
             Some(uptime_ms) => uptime_ms,
             // Nodes of the first release report their uptime only as a metric.
             None => {
@@ -239,29 +331,42 @@ impl Roll {
                 (seconds * 1000.0) as u64
             }
         };
-        Some(self.environment.clock.wall_ms().saturating_sub(uptime_ms) >= since_ms)
+        Some(Process {
+            version: status.binary,
+            started_ms: self.environment.clock.wall_ms().saturating_sub(uptime_ms),
+        })
     }
 
     fn command_for(&self, member: &Member) -> anyhow::Result<Option<String>> {
-        let Some(command) = &self.arguments.restart else {
-            return Ok(None);
+        let template = self.arguments.restart.as_deref();
+        template
+            .map(|template| restart_command::fill(template, member))
+            .transpose()
+    }
+
+    /// Returns the flags with which to resume the rolling restart.
+    fn resume_flags(&self) -> String {
+        let since = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.since_ms));
+        let mut flags = format!("--since {since}");
+        let name_or_id = |(node, name): (&u64, &String)| {
+            if restart_command::is_shell_safe(name) {
+                name.clone()
+            } else {
+                node.to_string()
+            }
         };
-        let http = member.http_address.as_str();
-        let host = http.rsplit_once(':').map_or(http, |(host, _)| host);
-        let values = [("{host}", host), ("{name}", &member.name), ("{http}", http)];
-        let used = values.into_iter().filter(|(name, _)| command.contains(name));
-        let mut filled = command.clone();
-        for (placeholder, value) in used {
-            // The value came over the network and is passed to a shell, so only safe characters are allowed.
-            let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._:-[]".contains(letter);
-            anyhow::ensure!(
-                !value.starts_with('-') && value.chars().all(is_plain),
-                "node {} reports {value:?} for {placeholder}, which is not safe to use in a shell command",
-                member.node
-            );
-            filled = filled.replace(placeholder, value);
+        let remaining: Vec<String> = match &self.pending {
+            Some(pending) => pending.iter().map(name_or_id).collect(),
+            None => self.arguments.remaining.clone(),
+        };
+        if !remaining.is_empty() {
+            flags.push_str(&format!(" --remaining {}", remaining.join(",")));
         }
-        Ok(Some(filled))
+        let inferred = self.expected.get().filter(|_| self.arguments.expect_version.is_none());
+        if let Some(version) = inferred.filter(|version| restart_command::is_shell_safe(version)) {
+            flags.push_str(&format!(" --expect-version {version}"));
+        }
+        flags
     }
 
     fn stopped(&self, error: &anyhow::Error) -> anyhow::Error {
@@ -269,9 +374,9 @@ impl Roll {
             String::new()
         } else {
             format!(
-                "Fix the problem, then resume by running the same command with --since {}. To abandon the \
+                "Fix the problem, then resume by running the same command with {}. To abandon the \
                      rolling restart, run: seachange settings unset {}",
-                humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.since_ms)),
+                self.resume_flags(),
                 Setting::RollingSince.name()
             )
         };
