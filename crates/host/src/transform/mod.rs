@@ -18,7 +18,7 @@ use crate::{Registry, meter};
 pub type Compiled = Vec<(String, Result<(), TransformError>)>;
 
 /// The checked-in module.
-pub const MODULE: &[u8] = include_bytes!("../../../../apps/transform/transform.wasm");
+pub const MODULE: &[u8] = include_bytes!("../../bundled/transform/transform.wasm");
 
 /// The module's version. Any change to the module requires a new version, because programs that are already active keep
 /// using their original module.

@@ -9,12 +9,12 @@ use client::wire::{ExtendedManifest, Manifest};
 /// An embedded manifest is invalid.
 pub fn documents() -> anyhow::Result<[(Manifest, bytes::Bytes); 2]> {
     let level_2 = (
-        Manifest::from_toml(include_str!("../../../../apps/documents/level-2/manifest.toml"))?,
-        bytes::Bytes::from_static(include_bytes!("../../../../apps/documents/level-2/documents.wasm")),
+        Manifest::from_toml(include_str!("../../bundled/documents/level-2/manifest.toml"))?,
+        bytes::Bytes::from_static(include_bytes!("../../bundled/documents/level-2/documents.wasm")),
     );
     let current = (
         documents_manifest()?.manifest,
-        bytes::Bytes::from_static(include_bytes!("../../../../apps/documents/documents.wasm")),
+        bytes::Bytes::from_static(include_bytes!("../../bundled/documents/documents.wasm")),
     );
     Ok([level_2, current])
 }
@@ -22,7 +22,7 @@ pub fn documents() -> anyhow::Result<[(Manifest, bytes::Bytes); 2]> {
 /// Returns the current manifest of the `documents` application, with its internal commands.
 fn documents_manifest() -> anyhow::Result<ExtendedManifest> {
     Ok(ExtendedManifest::from_toml(include_str!(
-        "../../../../apps/documents/manifest.toml"
+        "../../bundled/documents/manifest.toml"
     ))?)
 }
 

@@ -240,7 +240,7 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
         return Ok(());
     }
     let transform = Package::embedded(
-        include_str!("../../../../../apps/transform/manifest.toml"),
+        include_str!("../../../bundled/transform/manifest.toml"),
         host::transform::MODULE,
     )?;
     // The future is boxed because `plan` and this function are mutually recursive.

@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 /// Embeds SDK source files, each paired with its path relative to the SDK.
 macro_rules! sources {
-    ($($path:literal),* $(,)?) => { [$(($path, include_str!(concat!("../../../../sdk/", $path)))),*] };
+    ($($path:literal),* $(,)?) => { [$(($path, include_str!(concat!("../../../bundled/sdk/", $path)))),*] };
 }
 
 /// All SDK files except `Cargo.toml`.
@@ -49,8 +49,8 @@ pub fn files() -> anyhow::Result<Vec<(&'static str, String)>> {
 
 /// Returns the SDK's `Cargo.toml`, with the values that it inherits from the workspace inlined.
 fn manifest() -> anyhow::Result<String> {
-    let mut manifest: Table = include_str!("../../../../sdk/Cargo.toml").parse()?;
-    let root: Table = include_str!("../../../../../Cargo.toml").parse()?;
+    let mut manifest: Table = include_str!("../../../bundled/sdk/package.toml").parse()?;
+    let root: Table = include_str!("../../../bundled/sdk/workspace.toml").parse()?;
     let workspace = root
         .get("workspace")
         .and_then(Value::as_table)

@@ -11,9 +11,9 @@ pub const FEES: &str = "fees";
 
 /// The modules of ledger 1, 2 and 3.
 pub(super) const MODULES: [&[u8]; 3] = [
-    include_bytes!("../../../../../apps/ledger-1/ledger.wasm"),
-    include_bytes!("../../../../../apps/ledger-2/ledger.wasm"),
-    include_bytes!("../../../../../apps/ledger-3/ledger.wasm"),
+    include_bytes!("../../../bundled/ledger-1/ledger.wasm"),
+    include_bytes!("../../../bundled/ledger-2/ledger.wasm"),
+    include_bytes!("../../../bundled/ledger-3/ledger.wasm"),
 ];
 /// Maximum amount of a random transfer, in cents.
 const AMOUNT_MAX: u32 = 100;
@@ -23,7 +23,7 @@ const AMOUNT_MAX: u32 = 100;
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_1() -> anyhow::Result<Package> {
-    Package::embedded(include_str!("../../../../../apps/ledger-1/manifest.toml"), MODULES[0])
+    Package::embedded(include_str!("../../../bundled/ledger-1/manifest.toml"), MODULES[0])
 }
 
 /// Returns the embedded package of ledger 2.
@@ -31,7 +31,7 @@ pub fn ledger_1() -> anyhow::Result<Package> {
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_2() -> anyhow::Result<Package> {
-    Package::embedded(include_str!("../../../../../apps/ledger-2/manifest.toml"), MODULES[1])
+    Package::embedded(include_str!("../../../bundled/ledger-2/manifest.toml"), MODULES[1])
 }
 
 /// Returns the embedded package of ledger 3, which deliberately traps on amounts that are a multiple of 13.
@@ -39,7 +39,7 @@ pub fn ledger_2() -> anyhow::Result<Package> {
 /// # Errors
 /// The embedded package is invalid.
 pub fn ledger_3() -> anyhow::Result<Package> {
-    Package::embedded(include_str!("../../../../../apps/ledger-3/manifest.toml"), MODULES[2])
+    Package::embedded(include_str!("../../../bundled/ledger-3/manifest.toml"), MODULES[2])
 }
 
 /// Payload of `open`.

@@ -12,8 +12,8 @@ use crate::commands::apps::package::Package;
 /// The embedded package is invalid.
 pub fn resources_1() -> anyhow::Result<Package> {
     Package::embedded(
-        include_str!("../../../../../apps/resources-1/manifest.toml"),
-        include_bytes!("../../../../../apps/resources-1/resources.wasm"),
+        include_str!("../../../bundled/resources-1/manifest.toml"),
+        include_bytes!("../../../bundled/resources-1/resources.wasm"),
     )
 }
 
@@ -23,8 +23,8 @@ pub fn resources_1() -> anyhow::Result<Package> {
 /// The embedded package is invalid.
 pub fn resources_2() -> anyhow::Result<Package> {
     Package::embedded(
-        include_str!("../../../../../apps/resources-2/manifest.toml"),
-        include_bytes!("../../../../../apps/resources-2/resources.wasm"),
+        include_str!("../../../bundled/resources-2/manifest.toml"),
+        include_bytes!("../../../bundled/resources-2/resources.wasm"),
     )
 }
 

@@ -157,8 +157,8 @@ async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) 
 
 async fn install(addresses: &[String], environment: &Environment) -> anyhow::Result<()> {
     let package = Package::embedded(
-        include_str!("../../../../../../apps/bench-1/manifest.toml"),
-        include_bytes!("../../../../../../apps/bench-1/bench.wasm"),
+        include_str!("../../../../bundled/bench-1/manifest.toml"),
+        include_bytes!("../../../../bundled/bench-1/bench.wasm"),
     )?;
     let admin = admin_at(addresses, environment)?;
     let list = admin.apps().await?;
