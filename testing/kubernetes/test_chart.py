@@ -50,7 +50,7 @@ RESTORE = {"enabled": True, "cluster": "0123456789abcdef", "toIndex": 12_345_678
 INSTANCE_RESTORE = {
     **SECURED,
     "backup": {"url": "gs://bucket", "instanceCredentials": True},
-    "restore": {"enabled": True, "from": "gs://other", "toTime": "2026-01-02T03:04:05Z"},
+    "restore": {"enabled": True, "from": "gs://other", "epoch": "1", "toTime": "2026-01-02T03:04:05Z"},
 }
 
 

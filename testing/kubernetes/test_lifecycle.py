@@ -201,12 +201,15 @@ class LifecycleTest(unittest.TestCase):
     def wait_for_backup(self) -> int:
         """Waits until the backup contains the writes that are acknowledged now, and returns their number."""
         count = len(self.writer.acknowledged)
-        container = self.kubelet.pod(f"{NAME}-0").container
-        statuses = [self.client.request(address, "GET", "/v1/status") for address in self.client.addresses()]
-        index = max(json.loads(status)["committed"] for status in statuses)
-        source = ["--from", VALUES["backup"]["url"], "--backup-key-file", "/etc/seachange/backup-key/key"]
-        trial = ["seachange", "restore", *source, f"--to-index={index}", "--data=/var/lib/seachange/trial"]
-        self.kubelet.until(f"a backup of entry {index}", lambda: container.succeeds(*trial))
+
+        def statuses() -> list[dict]:
+            return [json.loads(self.client.get(address, "/v1/status")) for address in self.client.addresses()]
+
+        def backed_up() -> int:
+            return max(status["backup"]["index"] or 0 for status in statuses())
+
+        index = max(status["committed"] for status in statuses())
+        self.kubelet.until(f"a backup of entry {index}", lambda: backed_up() >= index)
         return count
 
     def restore_twice(self) -> None:

@@ -43,7 +43,7 @@ class Client:
         """Returns the numbers of the documents that a node has. Each must exist once, with the content it was given."""
         numbers, query = set(), ""
         while True:
-            page = json.loads(self._get(address, f"{DOCUMENTS}?limit=1000{query}"))
+            page = json.loads(self.get(address, f"{DOCUMENTS}?limit=1000{query}"))
             for item in page["documents"]:
                 if item["document"] != {"number": int(item["id"])} or item["version"] != 1:
                     raise AssertionError(f"{address} has a document that was not written: {item}")
@@ -52,7 +52,8 @@ class Client:
                 return numbers
             query = f"&cursor={page['next']}"
 
-    def _get(self, address: str, path: str) -> str:
+    def get(self, address: str, path: str) -> str:
+        """Repeats a GET request until it succeeds."""
         return until(f"{address} to serve {path}", lambda: self.request(address, "GET", path))
 
 

@@ -54,6 +54,8 @@ restore:
   from: ""
   # Id of the cluster to restore, if the URL contains several.
   cluster: ""
+  # Epoch to restore, if the cluster was recovered and the target exists in several epochs.
+  epoch: ""
   # The point to restore to: a time or a log index. The default is the latest entry.
   toTime: ""
   toIndex: null

@@ -50,6 +50,9 @@ spec:
             {{- with $restore.cluster }}
             - {{ printf "--cluster=%s" . | quote }}
             {{- end }}
+            {{- with $restore.epoch }}
+            - {{ printf "--epoch=%s" . | quote }}
+            {{- end }}
             {{- with $restore.toTime }}
             - {{ printf "--to-time=%s" . | quote }}
             {{- end }}
