@@ -9,8 +9,8 @@ use anyhow::Context;
 
 use crate::peers::{cargo, run_checked};
 use crate::{
-    alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, releases, repository,
-    tidy,
+    alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, python, releases,
+    repository, tidy,
 };
 
 /// A step's name and its function.
@@ -31,7 +31,8 @@ const FIRST: [Step; 6] = [
 ];
 
 /// Steps that mostly wait for downloads, timeouts and other processes.
-const WAITING: [Step; 6] = [
+const WAITING: [Step; 7] = [
+    ("python", python::run),
     ("console", |root| console::run(root, &[])),
     ("examples", doc_examples::run),
     ("alerts", alerts::run),

@@ -10,14 +10,17 @@ mod clients;
 mod console;
 mod counts;
 mod dependencies;
+mod dist;
 mod doc_examples;
 mod fuzz;
 mod guests;
 mod kafka;
+mod kubernetes;
 mod mutants;
 mod peers;
 #[path = "../../testing/prerequisites.rs"]
 mod prerequisites;
+mod python;
 mod releases;
 mod repository;
 mod semver;
@@ -41,11 +44,15 @@ usage: cargo xtask TASK
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
   kafka         test real Kafka clients against target/debug/seachange, or against the binary in SEACHANGE
+  kubernetes    test the Helm chart and the Compose file against target/debug/seachange, or against the binary in SEACHANGE
+  python        lint the Python files with Ruff, and check their types with mypy
   examples      run the commands of the README and the tutorial against target/debug/seachange
   fuzz          run all or the named fuzz targets for the given number of seconds each, with cargo-fuzz
   mutants       check that the simulator finds all or the named deliberate bugs in crates/sim/mutants
   releases      unpack or build the released binaries for the compatibility tests
   semver        compare the supported Rust API (or the named libraries) with the latest release, with cargo-semver-checks
+  dist          build the binary archive, the Debian package and the container image in target/dist
+  dist-test     test those artifacts, `cargo install --git` and `cargo package` (or run the named tests)
   peers         compare throughput, latency and resource use with etcd and NATS JetStream (accepts the flags of bench/)
   growth        measure how cost scales with nodes, documents, applications, log size and deleted rows; also stream reads";
 
@@ -78,10 +85,14 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "dependencies" => dependencies::run(&root),
         "examples" => doc_examples::run(&root),
         "kafka" => kafka::run(&root, rest),
+        "kubernetes" => kubernetes::run(&root, rest),
+        "python" => python::run(&root),
         "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),
         "releases" => releases::run(&root),
         "semver" => semver::run(&root, rest),
+        "dist" => dist::run(&root, rest),
+        "dist-test" => dist::test::run(&root, rest),
         "peers" => peers::run(&root, rest),
         "growth" => peers::growth(&root, rest),
         "help" | "--help" | "-h" => {

@@ -12,6 +12,7 @@
 mod addresses;
 mod admin;
 mod client;
+mod connect_timeouts;
 mod counters;
 mod deprecated;
 mod driver;

@@ -47,6 +47,8 @@ pub struct Certificate {
     pub is_servers: bool,
     /// The SHA-256 fingerprint, in hexadecimal.
     pub fingerprint: String,
+    /// The SHA-256 hash of the public key.
+    pub key_hash: [u8; 32],
 }
 
 impl Certificate {
@@ -80,6 +82,7 @@ impl Certificate {
             expires_ms: ms(validity.not_after.timestamp()),
             is_authority: parsed.is_ca(),
             is_servers: purposes.is_none_or(|purposes| purposes.value.server_auth || purposes.value.any),
+            key_hash: crate::hash(parsed.public_key().raw),
             fingerprint: HEXLOWER.encode(&crate::hash(der)),
         })
     }

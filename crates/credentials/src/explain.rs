@@ -67,6 +67,7 @@ fn describe_certificate_error(reason: &CertificateError) -> String {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "it has expired: create a new one (seachange cert), or check this machine's clock".to_owned()
         }
+        CertificateError::Revoked => "it has been revoked (seachange tls revoked)".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet: check the clocks of both machines".to_owned()
         }
@@ -119,6 +120,9 @@ fn describe_alert(alert: AlertDescription) -> String {
         }
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
             "it does not accept this side's certificate; see its log for the reason"
+        }
+        AlertDescription::CertificateRevoked => {
+            "this side's certificate has been revoked: ask an administrator for a certificate with a new key"
         }
         AlertDescription::CertificateRequired => {
             "it requires a client certificate (--certificate and --certificate-key)"

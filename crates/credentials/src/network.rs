@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,28 +88,29 @@ impl SecureNetwork {
         }
     }
 
-    async fn connect_securely(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+    /// Connects to `target`, and verifies its certificate against `address`.
+    async fn connect_securely(&self, address: &str, target: &str) -> io::Result<Box<dyn Stream>> {
         let Some(tls) = &self.tls else {
             if self.token.is_some() && !is_loopback(address) {
                 let reason = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
                      certificate authority with --ca";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
             }
-            return self.inner.connect(address).await;
+            return self.inner.connect(target).await;
         };
-        if self.plaintext() == Plaintext::Refused || !self.is_known_plaintext(address) {
-            let stream = self.inner.connect(address).await?;
+        if self.plaintext() == Plaintext::Refused || !self.is_known_plaintext(target) {
+            let stream = self.inner.connect(target).await?;
             match tls.connect(stream, address).await {
                 Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
                     // A node that has crashed during the handshake refuses this connection, and is not remembered.
-                    let stream = self.inner.connect(address).await?;
-                    self.remember(address);
+                    let stream = self.inner.connect(target).await?;
+                    self.remember(target);
                     return Ok(while_allowed(tls, stream));
                 }
                 connected => return connected,
             }
         }
-        Ok(while_allowed(tls, self.inner.connect(address).await?))
+        Ok(while_allowed(tls, self.inner.connect(target).await?))
     }
 
     async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<AcceptedConnection> {
@@ -191,7 +192,19 @@ impl Network for SecureNetwork {
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(self.connect_securely(address))
+        Box::pin(self.connect_securely(address, address))
+    }
+
+    fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        self.inner.resolve(address)
+    }
+
+    fn connect_resolved<'a>(
+        &'a self,
+        address: &'a str,
+        socket: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move { self.connect_securely(address, &socket.to_string()).await })
     }
 
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<AcceptedConnection>> {
@@ -200,6 +213,10 @@ impl Network for SecureNetwork {
 
     fn certificate_number(&self) -> u64 {
         self.tls.as_ref().map_or(0, |tls| tls.reloaded_generation())
+    }
+
+    fn own_certificate(&self) -> Option<environment::CertificateSummary> {
+        Some(self.tls.as_ref()?.own()?.summary())
     }
 
     fn secure(&self, security: &Security) {

@@ -24,6 +24,7 @@ use crate::client_facing::ClientFacing;
 use crate::explain::{Explaining, Remote, explained};
 use crate::files::{Error, unusable};
 use crate::recent_clients::RecentClients;
+use crate::revocation;
 use crate::server_verifier::AnnouncingVerifier;
 use crate::{Certificate, Files, Material, PeerNames, PrefixedStream, Proof, TLS_FIRST_BYTE};
 
@@ -89,6 +90,7 @@ struct TlsConfigs {
     outgoing: Arc<ClientConfig>,
     own: Option<Certificate>,
     authorities: Vec<Certificate>,
+    intermediates: Vec<Certificate>,
 }
 
 impl fmt::Debug for TlsReloader {
@@ -255,6 +257,26 @@ impl TlsReloader {
         self.configs().own.clone()
     }
 
+    /// Returns the time until no recent client stands against requiring TLS (if `only_secured` is set) and distrusting the
+    /// given CAs, provided that none connects again. Returns `None` if no recent client does.
+    #[must_use]
+    pub fn quiet_period_left(&self, only_secured: bool, distrusted: Vec<[u8; 32]>) -> Option<Duration> {
+        let (bytes, mut security) = {
+            let state = self.state.lock();
+            (state.bytes.clone(), state.security.clone())
+        };
+        security.distrusted = distrusted;
+        let passes = chain_verifier(&self.files.open(&bytes).ok()?, &security, &self.clock).ok()?;
+        let plaintext = only_secured && !self.takes_tls_only();
+        self.recent_clients.quiet_in(self.clock.now(), plaintext, passes)
+    }
+
+    /// Returns the intermediate CAs that are presented with the local certificate.
+    #[must_use]
+    pub fn intermediates(&self) -> Vec<Certificate> {
+        self.configs().intermediates.clone()
+    }
+
     /// Returns the trusted certificate authorities.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
@@ -369,7 +391,10 @@ impl TlsReloader {
         let name = server_name(address)?;
         let connector = TlsConnector::from(self.configs().outgoing.clone());
         match connector.connect(name, stream).await {
-            Ok(stream) => Ok(Box::new(Explaining(stream))),
+            Ok(stream) => {
+                revocation::check_server(&self.state.lock().security, stream.get_ref().1.peer_certificates())?;
+                Ok(Box::new(Explaining(stream)))
+            }
             Err(error) => Err(explained(Remote::Server, error)),
         }
     }
@@ -446,7 +471,7 @@ impl TlsConfigs {
             None => (out.with_no_client_auth(), None, None, None),
             Some(key) => {
                 let with_own = out.with_client_auth_cert(material.chain.clone(), key.clone_key());
-                let server = |purpose| server(material, &provider, &time, &roots, purpose);
+                let server = |purpose| server(material, &provider, &time, &roots, security, purpose);
                 (
                     with_own.map_err(unusable)?,
                     material.chain.first().map(Certificate::read).transpose()?,
@@ -463,6 +488,7 @@ impl TlsConfigs {
             nodes: nodes.filter(|_| can_accept),
             outgoing: Arc::new(out),
             own,
+            intermediates: read_all(material.chain.get(1..).unwrap_or_default())?,
             authorities: read_all(&authorities)?,
         })
     }
@@ -493,7 +519,7 @@ fn chain_verifier(
 ) -> Result<impl Fn(&[CertificateDer<'static>]) -> bool + use<>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(&trusted(material, security))?, provider);
-    let verifier = verifier.build().map_err(unusable)?;
+    let verifier = revocation::enforce(verifier.build().map_err(unusable)?, security);
     let now = UnixTime::since_unix_epoch(Duration::from_millis(clock.wall_ms()));
     Ok(move |chain: &[CertificateDer<'static>]| {
         let parts = chain.split_first();
@@ -506,6 +532,7 @@ fn server(
     provider: &Arc<CryptoProvider>,
     time: &Arc<Time>,
     roots: &Arc<RootCertStore>,
+    security: &Security,
     purpose: Purpose,
 ) -> Result<Arc<ServerConfig>, Error> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
@@ -517,7 +544,7 @@ fn server(
     let mut config = ServerConfig::builder_with_details(provider.clone(), time.clone())
         .with_safe_default_protocol_versions()
         .map_err(unusable)?
-        .with_client_cert_verifier(verifier.build().map_err(unusable)?)
+        .with_client_cert_verifier(revocation::enforce(verifier.build().map_err(unusable)?, security))
         .with_single_cert(material.chain.clone(), key.clone_key())
         .map_err(unusable)?;
     config.session_storage = ServerSessionMemoryCache::new(SESSION_CACHE_SIZE);

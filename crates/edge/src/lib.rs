@@ -30,6 +30,7 @@ mod routing;
 mod security;
 mod server;
 mod service;
+pub mod starting;
 mod streams;
 mod tables;
 mod telemetry;

@@ -10,6 +10,7 @@ mod clock;
 mod current;
 mod disk;
 mod host_limit;
+mod host_name;
 pub mod metrics;
 mod network;
 pub mod objects;
@@ -25,10 +26,11 @@ pub use clock::{Clock, Instant, TimedOut, timeout};
 pub use current::{enter, with_current};
 pub use disk::{Disk, Entry, File, FileLock};
 pub use host_limit::{HostLimit, HostPermit};
+pub use host_name::matches_host;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `AcceptedConnection`")]
 pub use network::AcceptedConnection as Welcomed;
-pub use network::{AcceptedConnection, Listener, Network, Security, Stream};
+pub use network::{AcceptedConnection, CertificateSummary, Incoming, Listener, Network, Security, Stream};
 pub use pace::Pace;
 pub use random::RandomSource;
 pub use system::{System, Usage, connections_allowed};

@@ -12,12 +12,23 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
+/// A new connection, with the peer's address and the local address.
+pub type Incoming = (Box<dyn Stream>, SocketAddr, SocketAddr);
+
 /// A socket that accepts connections. Dropping it closes the socket.
 pub trait Listener: Send + Sync {
     /// Returns the bound address, including the actual port if port 0 was requested.
     fn local_addr(&self) -> SocketAddr;
     /// Accepts the next connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
+    /// Like [`Listener::accept`], but also returns the address that the peer connected to. It differs from the bound
+    /// address if that is a wildcard address.
+    fn accept_with_local(&self) -> BoxFuture<'_, io::Result<Incoming>> {
+        Box::pin(async move {
+            let (stream, peer) = self.accept().await?;
+            Ok((stream, peer, self.local_addr()))
+        })
+    }
 }
 
 /// An accepted connection, with the peer's verified names if it has authenticated.
@@ -56,6 +67,18 @@ pub trait Network: Send + Sync {
     /// Connects to `address`, given as `HOST:PORT`. Only the operating system's timeout applies, so callers should set
     /// their own.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
+    /// Returns the sockets that `address`, given as `HOST:PORT`, stands for. By default, the host must be an IP address.
+    fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(vec![address.parse().map_err(io::Error::other)?]) })
+    }
+    /// Connects to one of the sockets that `address` resolves to. TLS verifies the certificate against `address`.
+    fn connect_resolved<'a>(
+        &'a self,
+        _address: &'a str,
+        socket: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move { self.connect(&socket.to_string()).await })
+    }
     /// Performs the server side of the handshake on a connection from another node. Returns the connection and the
     /// peer's verified names, or `None` for the names if the peer did not authenticate and was not required to.
     ///

@@ -60,6 +60,7 @@ pub use command::context::timer_version::{TIMER_VERSION_PREFIX, timer_command};
 pub use command::transform::{TransformError, compiles, transform};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::callers::Attributed;
+pub use log::entry::join::JoinNode;
 pub use log::entry::skip::{SkipEntry, Skipped};
 pub use log::entry::{
     Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, HandOver, HandoverStep, IdempotencyKey,
@@ -95,10 +96,10 @@ pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupStatus, BatchPage, Call, CallError,
     CallOutcome, ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, CommandCounts, Commands,
     Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Disks, Event, EventPage, EventView, Fetched,
-    Forwarding, LossyDocument, MemberStatus, Misuse, NotReady, Overview, Pair, PeerReport, Pending, Problem,
-    ProblemKind, Read, ReadError, ReadResponse, ReadValue, Reads, Rehearser, Role, Scanned, Schedule, SnapshotFile,
-    SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus, Streams, SubmitError,
-    TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial, TrialResult,
+    Forwarding, LeaderWait, LeaderWaitKind, LossyDocument, MemberStatus, Misuse, NotReady, Overview, Pair, PeerReport,
+    Pending, Problem, ProblemKind, Read, ReadError, ReadResponse, ReadValue, Reads, Rehearser, Role, Scanned, Schedule,
+    SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus, Streams,
+    SubmitError, TableChange, TimedReply, TimerBacklog, Topics, Trap, Trial, TrialResult,
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{
@@ -106,6 +107,11 @@ pub use security::model::access::{
     Verdict,
 };
 pub use security::model::action::Action;
+pub use security::model::admission::{Admission, ChangeAdmission};
+pub use security::model::backups::{BackupKind, ReportBackupConfiguration, RequestBackup};
+pub use security::model::certificates::{
+    CertificateId, Certificates, ChangeRevocation, RemovedCertificate, ReportCertificate, RevokedCertificate,
+};
 pub use security::model::change::ChangeAccess;
 pub use security::model::grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Right};
 pub use security::model::tls::{PlanSecurity, Security, SecurityChange};

@@ -43,7 +43,7 @@ mod streams;
 mod tables;
 mod tasks;
 
-pub use lifecycle::node::{Config, Node, StartError};
+pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
 pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};
 pub use metrics::EntryTimes;

@@ -4,7 +4,9 @@
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, patch, post, put};
 use client::wire::{Consistency, Problem};
-use machine::Right::{Administer, Change, Consume, Create, Follow, Manage, Operate, Query, Read, See, Send, Vouch};
+use machine::Right::{
+    Administer, Backup, Change, Consume, Create, Follow, Manage, Operate, Query, Read, See, Send, Vouch,
+};
 use utoipa::OpenApi;
 
 use super::openapi::{self, docs, errors};
@@ -26,7 +28,9 @@ use crate::security::route_permission::RoutePermission::{
     Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within, WriteDocuments,
 };
 use crate::security::route_permission::RouteTable;
-use crate::security::{access, allowed, authenticate, authorize, origin_check, roles, tls, tokens};
+use crate::security::{
+    access, admission, allowed, authenticate, authorize, origin_check, revoked_certificates, roles, tls, tokens,
+};
 use crate::service::Api;
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, table_feed, timers};
@@ -64,6 +68,10 @@ routes! {
     get "/v1/access/refused" => access::refused, To(Administer);
     get "/v1/access/refused/members" => member_security::rejections, To(Administer);
     get "/v1/activity" => activity::show, To(See);
+    get "/v1/admission" => admission::show, To(See);
+    put "/v1/admission" => admission::set, To(Administer);
+    put "/v1/admission/names/{name}" => admission::admit, To(Administer);
+    delete "/v1/admission/names/{name}" => admission::withdraw, To(Administer);
     get "/v1/apps" => apps::list, To(See);
     get "/v1/apps/{app}" => apps::show, To(See);
     post "/v1/apps/{app}/blobs" => blobs::store, Within(Send, "{app}", "piece");
@@ -111,10 +119,10 @@ routes! {
     delete "/v1/collections/{collection}/documents/{id}" => documents::delete_one, WriteDocuments;
     get "/v1/collections/{collection}/documents/{id}/versions" => documents::versions, Within(Read, DOCUMENTS, "{collection}");
     get "/v1/consumers" => consumers::list, To(See);
-    post "/v1/copies" => copies::begin, To(Operate);
-    delete "/v1/copies/{copy}" => copies::end, To(Operate);
-    get "/v1/copies/{copy}/log" => copies::entries, To(Operate);
-    get "/v1/copies/{copy}/snapshots/{index}" => copies::snapshot, To(Operate);
+    post "/v1/copies" => copies::begin, To(Backup);
+    delete "/v1/copies/{copy}" => copies::end, To(Backup);
+    get "/v1/copies/{copy}/log" => copies::entries, To(Backup);
+    get "/v1/copies/{copy}/snapshots/{index}" => copies::snapshot, To(Backup);
     get "/v1/docs" => docs::page, Public;
     get "/v1/docs/{file}" => docs::file, Public;
     post "/v1/entries/{entry}/skip" => entries::skip, To(Operate);
@@ -171,8 +179,8 @@ routes! {
     get "/v1/settings" => settings::list, To(See);
     put "/v1/settings/{name}" => settings::set, Audited(&To(Operate), Operation::SetSetting);
     delete "/v1/settings/{name}" => settings::unset, Audited(&To(Operate), Operation::UnsetSetting);
-    post "/v1/snapshots" => snapshots::create, To(Operate);
-    get "/v1/snapshots/{index}/files/{file}" => snapshots::chunk, To(Operate);
+    post "/v1/snapshots" => snapshots::create, To(Backup);
+    get "/v1/snapshots/{index}/files/{file}" => snapshots::chunk, To(Backup);
     get "/v1/status" => status::show, To(See);
     get "/v1/streams" => streams::list, To(See);
     get "/v1/streams/{stream}" => streams::read, Events;
@@ -192,6 +200,9 @@ routes! {
     get "/v1/tls" => tls::show, To(See);
     post "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
     get "/v1/tls/members" => member_security::certificates, To(See);
+    get "/v1/tls/revocations" => revoked_certificates::list, To(Administer);
+    post "/v1/tls/revocations" => revoked_certificates::revoke, To(Administer);
+    delete "/v1/tls/revocations/{fingerprint}" => revoked_certificates::reinstate, To(Administer);
     get "/v1/tokens" => tokens::list, To(Administer);
     post "/v1/tokens" => tokens::create, To(Administer);
     delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);

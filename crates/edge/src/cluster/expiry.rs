@@ -52,7 +52,13 @@ impl Validity {
 /// Returns this node's warnings.
 pub(super) fn warnings(api: &Api, catalog: &Catalog, node_name: &str) -> Vec<NodeProblem> {
     let now_ms = api.environment.clock.wall_ms();
-    let presented = [("certificate", api.authenticator.tls().and_then(|tls| tls.own()))];
+    let presented = [
+        ("certificate", api.authenticator.tls().and_then(|tls| tls.own())),
+        (
+            "client-facing certificate",
+            api.authenticator.tls().and_then(|tls| tls.client_facing()),
+        ),
+    ];
     let own = presented.into_iter().filter_map(|(kind, certificate)| {
         let when = Validity::of(&certificate?).warning(WARNING_MS_MAX, now_ms)?;
         let cause = format!("the {kind} of node {node_name} {when}");
@@ -105,8 +111,13 @@ pub(super) fn add_metrics(api: &Api, page: &mut Page) {
 /// Returns the trusted CAs, and the intermediate CAs of the node's certificate, by fingerprint. A CA can be both in the
 /// node's file and in the cluster's settings.
 fn authorities(api: &Api) -> BTreeMap<String, Certificate> {
-    let all = api.authenticator.tls().into_iter().flat_map(|tls| [tls.authorities(), tls.intermediates()].concat());
-    all.map(|authority| (authority.fingerprint.clone(), authority)).collect()
+    let all = api
+        .authenticator
+        .tls()
+        .into_iter()
+        .flat_map(|tls| [tls.authorities(), tls.intermediates()].concat());
+    all.map(|authority| (authority.fingerprint.clone(), authority))
+        .collect()
 }
 
 fn most_urgent_token(catalog: &Catalog, now_ms: u64) -> Option<Validity> {

@@ -2,11 +2,13 @@
 
 pub(crate) mod copies;
 pub(crate) mod entries;
+mod expiry;
 pub(crate) mod health;
 pub(crate) mod level;
 pub(crate) mod member_query;
 pub(crate) mod member_security;
 pub(crate) mod metrics;
+mod notices;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 mod state_metrics;

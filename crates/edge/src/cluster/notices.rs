@@ -26,7 +26,9 @@ fn waiting_changes(api: &Api, catalog: &Catalog) -> Vec<NodeProblem> {
         let blockers = machine::change::report(catalog, id, api.now().log).blockers.into_iter();
         blockers.map(move |blocker| format!("change {id} is waiting: {}", blocker.kind))
     });
-    notices.map(|cause| NodeProblem::new(HealthCode::ChangeWaiting, cause)).collect()
+    notices
+        .map(|cause| NodeProblem::new(HealthCode::ChangeWaiting, cause))
+        .collect()
 }
 
 fn leader_wait(wait: LeaderWait) -> NodeProblem {
@@ -45,7 +47,10 @@ fn quiet_period(api: &Api, catalog: &Catalog, name: &str) -> Option<NodeProblem>
         return None;
     }
     let distrusted = planned.after.distrusted.iter().map(|digest| digest.0).collect();
-    let left = api.authenticator.tls()?.quiet_period_left(planned.after.tls_only, distrusted)?;
+    let left = api
+        .authenticator
+        .tls()?
+        .quiet_period_left(planned.after.tls_only, distrusted)?;
     let cause = format!(
         "change {id} needs one minute without a client that it would reject; on node {name}, that minute ends in {} s",
         left.as_millis().div_ceil(1000)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::{BoxFuture, Listener, Network, Stream};
+use crate::{BoxFuture, Incoming, Listener, Network, Stream};
 
 /// TCP with Nagle's algorithm disabled.
 pub struct RealNetwork;
@@ -45,9 +45,17 @@ impl Listener for RealListener {
 
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
+            let (stream, peer, _) = self.accept_with_local().await?;
+            Ok((stream, peer))
+        })
+    }
+
+    fn accept_with_local(&self) -> BoxFuture<'_, io::Result<Incoming>> {
+        Box::pin(async move {
             let (stream, peer) = self.inner.accept().await?;
             prepare(&stream)?;
-            Ok((Box::new(stream) as Box<dyn Stream>, peer))
+            let local = stream.local_addr()?;
+            Ok((Box::new(stream) as Box<dyn Stream>, peer, local))
         })
     }
 }

@@ -206,7 +206,15 @@ pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Rep
         },
     };
     let is_blocked = waits && matches!(change.stage, Stage::Preparing | Stage::Ready);
-    let blockers = new.filter(|_| is_blocked).map(blocker).collect();
+    let mut blockers: Vec<Blocker> = new.filter(|_| is_blocked).map(blocker).collect();
+    if blockers.is_empty() && !change.stage.is_final() {
+        let voters = roster.after.iter().map(|node| catalog.named(*node)).collect();
+        blockers.push(Blocker {
+            node: None,
+            since: planned,
+            kind: BlockerKind::FutureVoters { voters },
+        });
+    }
     Report { blockers, due: None }
 }
 

@@ -20,8 +20,8 @@ pub use commands::{
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
 pub use overview::{
-    BackupStatus, CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem, ProblemKind,
-    Role, Status, TimerBacklog,
+    BackupStatus, CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem,
+    ProblemKind, Role, Status, TimerBacklog,
 };
 pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};

@@ -30,7 +30,7 @@ pub(super) fn affects_earlier(record: &Record) -> bool {
             change,
             ChangeAccess::Give { .. } | ChangeAccess::AddToken { .. } | ChangeAccess::Allow { .. }
         ),
-        Some(Body::SkipEntry(_) | Body::PlanSecurity(_)) => true,
+        Some(Body::SkipEntry(_) | Body::PlanSecurity(_) | Body::ChangeRevocation(_) | Body::ChangeAdmission(_)) => true,
         Some(_) | None => false,
     }
 }

@@ -6,6 +6,7 @@ use environment::timeout;
 use machine::{Body, Catalog, ClusterId, Commands, Genesis, Level, NodeId, RegisterNode, SubmitError};
 use tracing::{info, warn};
 
+use super::level_hold::SavedHold;
 use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::limits::{ANNOUNCE_RETRY, EXECUTOR_INTERVAL};
 use crate::raft::Group;
@@ -18,6 +19,7 @@ pub struct Registrar {
     pub group: Group,
     pub commands: Arc<dyn Commands>,
     pub cluster_id: ClusterId,
+    pub saved_hold: SavedHold,
 }
 
 impl Registrar {
@@ -26,6 +28,7 @@ impl Registrar {
         let mut registration = Registration {
             register,
             follows: false,
+            saved_hold: self.saved_hold,
         };
         loop {
             if self.gate.is_stale_leader() {
@@ -84,7 +87,7 @@ impl Registrar {
                 founder,
             });
             self.commands.propose(genesis).await?;
-            info!(cluster = format!("{:x}", self.cluster_id.0), "created a new cluster");
+            info!(cluster = self.cluster_id.name(), "created a new cluster");
             return Ok(true);
         }
         if self.group.leader().is_none() {
@@ -100,11 +103,12 @@ struct Registration {
     register: RegisterNode,
     /// Whether this node has a hold on the level only because other nodes have one. It is released when theirs are.
     follows: bool,
+    saved_hold: SavedHold,
 }
 
 impl Registration {
     /// Returns the registration for the given catalog. If other nodes have a hold on the level, a joining node also
-    /// places one, because those nodes may still be downgraded. A node's own existing hold is preserved.
+    /// places one, because those nodes may still be downgraded. A node's own hold is preserved or restored.
     fn as_of(&mut self, catalog: &Catalog, node: NodeId) -> RegisterNode {
         let (own, others): (Vec<_>, Vec<_>) = catalog
             .cluster
@@ -113,7 +117,7 @@ impl Registration {
             .filter(|(_, node)| node.holds().is_some())
             .partition(|(id, _)| **id == node);
         self.follows |= own.is_empty() && !others.is_empty();
-        let holds = !others.is_empty() || !own.is_empty() && !self.follows;
+        let holds = !others.is_empty() || !own.is_empty() && !self.follows || self.saved_hold.was_erased(catalog, node);
         let register = self.register.clone();
         if holds && register.level_max > catalog.cluster.level {
             register.holding(catalog.cluster.level)
@@ -186,6 +190,7 @@ mod tests {
             let mut registration = Registration {
                 register: register(),
                 follows: false,
+                saved_hold: SavedHold::default(),
             };
             let states = states.iter().map(|(own, other)| catalog(*own, *other));
             let registers = states.map(|catalog| registration.as_of(&catalog, ME));

@@ -112,7 +112,9 @@ impl Peers {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let catalog = self.applied_state.catalog();
         let names_a_member = catalog.cluster.nodes.values().any(|member| has(&member.name));
-        let is_match = has(name) || (has(host.trim_matches(['[', ']'])) && !names_a_member);
+        let host = host.trim_matches(['[', ']']);
+        let has_host = names.iter().any(|known| environment::matches_host(known, host));
+        let is_match = has(name) || (has_host && !names_a_member);
         (!is_match).then(|| {
             let names = names.join(", ");
             format!(

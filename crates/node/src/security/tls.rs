@@ -12,10 +12,10 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer) {
     let mut last_report: Option<(ChangeId, Instant)> = None;
     let mut enforced = Security::default();
     // Apply the stored settings at startup, without waiting for the first entry to be applied.
-    enforce(&watch.environment, &watch.catalog().cluster.security, &mut enforced);
+    enforce(&watch.environment, &watch.catalog(), &mut enforced);
     while watch.changed().await {
         let catalog = watch.catalog();
-        enforce(&watch.environment, &catalog.cluster.security, &mut enforced);
+        enforce(&watch.environment, &catalog, &mut enforced);
         let Some((id, change, securing)) = catalog.security_change() else {
             continue;
         };
@@ -50,9 +50,13 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer) {
 
 /// Applies the cluster's settings to this node's connections. Warns once per change if the node cannot comply, as when a restored
 /// cluster is started without a certificate.
-fn enforce(environment: &Environment, security: &Security, previous: &mut Security) {
+fn enforce(environment: &Environment, catalog: &machine::Catalog, previous: &mut Security) {
+    let security = &catalog.cluster.security;
     let (network, settings) = (&environment.network, as_network(security));
-    network.secure(&settings);
+    network.secure(&environment::Security {
+        revoked_keys: catalog.cluster.certificates.revoked.keys().map(|key| key.0).collect(),
+        ..settings.clone()
+    });
     if security != previous {
         previous.clone_from(security);
         if let Some(reason) = network.stands_against(&settings) {
@@ -66,5 +70,6 @@ fn as_network(security: &Security) -> environment::Security {
         only_secured: security.tls_only,
         trusted: security.trusted.values().map(|der| der.to_vec()).collect(),
         distrusted: security.distrusted.iter().map(|digest| digest.0).collect(),
+        ..environment::Security::default()
     }
 }

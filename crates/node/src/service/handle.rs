@@ -199,7 +199,7 @@ impl Handle {
         if is_client_request {
             self.require_serving()?;
         }
-        if let Body::RegisterNode(newcomer) = body.bare()
+        if let Body::RegisterNode(newcomer) | Body::JoinNode(JoinNode { node: newcomer, .. }) = body.bare()
             && (self.applied_state.catalog().cluster.nodes.values()).all(|node| node.nonce != newcomer.nonce)
         {
             self.require_resumed()?;
@@ -679,6 +679,10 @@ impl Overview for Handle {
         let lags = self.applied_state.cluster_reports.findings().lags;
         let lag = lags.get(&migration).filter(|_| self.group.is_leader())?;
         Some(u64::try_from(lag.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn leader_waits(&self) -> Vec<machine::LeaderWait> {
+        self.applied_state.leader_waits.lock().clone()
     }
 
     fn timer_backlog(&self) -> TimerBacklog {

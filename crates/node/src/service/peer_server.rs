@@ -200,6 +200,7 @@ impl Server {
             }
         });
         let permits = Arc::new(Semaphore::new(PEER_CALLS_MAX));
+        let certified: Arc<[String]> = peer.names.clone().unwrap_or_default().into();
         let (caller, mut next) = (peer.hello.node, Some(first));
         while let Some(frame) = next {
             if self.peers.removal_reason(caller).is_some() {
@@ -214,9 +215,9 @@ impl Server {
             let Ok(slot) = permits.clone().acquire_owned().await else {
                 return Ok(());
             };
-            let (server, responses) = (self.clone(), responses.clone());
+            let (server, responses, certified) = (self.clone(), responses.clone(), certified.clone());
             self.peers.environment().spawn("peer call", async move {
-                let response = server.dispatch(caller, frame).await;
+                let response = server.dispatch(caller, &certified, frame).await;
                 // The caller may have disconnected.
                 responses.send(response).await.ok();
                 drop(slot);
@@ -226,12 +227,12 @@ impl Server {
         Ok(())
     }
 
-    async fn dispatch(&self, caller: NodeId, frame: Frame) -> Frame {
+    async fn dispatch(&self, caller: NodeId, certified: &[String], frame: Frame) -> Frame {
         let responded = match frame.kind {
             Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => {
                 self.raft.handle_call(frame.kind, frame.body).await
             }
-            _ => self.calls.handle_call(caller, frame.kind, frame.body).await,
+            _ => self.calls.handle_call(caller, certified, frame.kind, frame.body).await,
         };
         match responded {
             Ok(body) => Frame::new(Kind::Response, frame.id, body),

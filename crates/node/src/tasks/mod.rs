@@ -24,6 +24,7 @@ use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub,
 use crate::members::admission::MembershipReconciler;
 use crate::members::clock_task::ClockPoller;
 use crate::members::leadership::LeadershipMonitor;
+use crate::members::level_hold::{self, SavedHold};
 use crate::members::registration::Registrar;
 use crate::members::{attributes, departure, discovery, duplicate_detection, fitness_task};
 use crate::metrics::debug_log::{CHANGE, ELECTION};
@@ -34,7 +35,7 @@ use crate::migration::remote::RemoteClusters;
 use crate::migration::takeover::TakeoverDriver;
 use crate::migration::topics::TopicCopier;
 use crate::migration::{availability, ownership, rollback};
-use crate::security::tls;
+use crate::security::{certificate_report, tls};
 use crate::service::handle::Handle;
 use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
@@ -92,7 +93,12 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
 fn start_reporting_tasks(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, register: RegisterNode) {
     let environment = node.leader.environment();
+    let lifecycle = node.maintenance.lifecycle().clone();
+    let saved_hold = SavedHold::read(&lifecycle, node.applied_state.catalog().cluster.level);
+    let task = level_hold::run(watch(node), proposer(node), lifecycle, saved_hold);
+    environment.spawn("level hold", task);
     let registrar = Registrar {
+        saved_hold,
         watch: watch(node),
         proposer: proposer(node),
         gate: gate(node),
@@ -127,6 +133,7 @@ fn start_reporting_tasks(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, 
     };
     environment.spawn("verification", verifier.run());
     environment.spawn("rehearsals", rehearsal_task::run(watch(node), proposer(node)));
+    certificate_report::start(watch(node), proposer(node));
     environment.spawn("security", tls::run(watch(node), proposer(node)));
 }
 
@@ -157,6 +164,9 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
 }
 
 fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
+    let description = backup::audit_task::describe(options.as_ref());
+    let task = backup::audit_task::run(watch(node), proposer(node), description);
+    node.leader.environment().spawn("backup audit", task);
     let Some((options, progress)) = options.zip(node.backup.clone()) else {
         return;
     };

@@ -29,7 +29,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         "Security",
         &["cert", "tls", "admission", "access", "role", "token", "audit"],
     ),
-    ("Command-line setup", &["context", "completions"]),
+    ("Command-line setup", &["context", "completions", "man-pages"]),
 ];
 
 /// Returns the definition of the command line, with the grouped help. Clap itself lists all subcommands under one

@@ -11,6 +11,7 @@ pub mod demo;
 mod gateway;
 mod help;
 pub mod kafka;
+mod man_pages;
 pub mod members;
 pub mod migration;
 pub mod security;
@@ -37,7 +38,7 @@ use cluster::{doctor, level, settings, status};
 use data::{query, send};
 use kafka::{group, topic};
 use members::{recover, roll};
-use security::{access, audit, cert, role, tls, token};
+use security::{access, admission, audit, cert, role, tls, token};
 use storage::{entry, rebuild, replay, verify};
 use streams::{consumer, stream, tail};
 use tables::{get, scan, watch};
@@ -162,6 +163,9 @@ pub enum Command {
     /// Require TLS and rotate the certificate authority without downtime
     #[command(subcommand, after_help = "Example:\n  seachange tls show")]
     Tls(tls::Command),
+    /// Restrict joining to admitted node names
+    #[command(subcommand, after_help = "Example:\n  seachange admission show")]
+    Admission(admission::Command),
     /// Show your identity, create the first administrator, and require credentials
     #[command(subcommand, after_help = "Example:\n  seachange access show")]
     Access(access::Command),
@@ -185,6 +189,8 @@ pub enum Command {
     Roll(roll::Arguments),
     /// Generate shell completions
     Completions(completions::Arguments),
+    /// Generate manual pages
+    ManPages(man_pages::Arguments),
 }
 
 impl Arguments {
@@ -195,7 +201,10 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         // Data directories, backups and recordings contain user data, so their files are private. Application sources
         // keep the default permissions.
-        if !matches!(self.command, Command::App(_) | Command::Completions(_)) {
+        if !matches!(
+            self.command,
+            Command::App(_) | Command::Completions(_) | Command::ManPages(_)
+        ) {
             environment::real::write_privately();
         }
         let environment = match &self.command {
@@ -239,6 +248,7 @@ impl Arguments {
             Command::Cert(command) => command.run(&environment),
             Command::Context(command) => command.run(&self.credentials),
             Command::Tls(command) => command.run(environment).await,
+            Command::Admission(command) => command.run(environment).await,
             Command::Access(command) => command.run(environment).await,
             Command::Role(command) => command.run(environment).await,
             Command::Topic(command) => command.run(environment).await,
@@ -249,6 +259,7 @@ impl Arguments {
             Command::Settings(command) => command.run(environment).await,
             Command::Roll(arguments) => arguments.run(environment).await,
             Command::Completions(arguments) => arguments.run(),
+            Command::ManPages(arguments) => arguments.run(),
         };
         result.map_err(explained)
     }
@@ -400,6 +411,7 @@ impl Command {
                 | Command::Restore(_)
                 | Command::Recover(_)
                 | Command::Completions(_)
+                | Command::ManPages(_)
         )
     }
 }

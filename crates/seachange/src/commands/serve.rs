@@ -61,6 +61,7 @@ impl Arguments {
         let settings = self.settings()?;
         let config = settings.config.clone();
         start_log(&config.log, config.log_json, &environment)?;
+        explain_leave(&config);
         raise_files_max();
         if !settings.options.founding.reuse_removed && purge_if_removed(&config, &environment)? == DataState::Deleted {
             return Ok(());
@@ -189,6 +190,15 @@ fn handle_removal(config: &Config, environment: &Environment, reason: &str) {
         if let Err(error) = recorded {
             tracing::warn!("this node's data must be deleted manually: {error:#}");
         }
+    }
+}
+
+fn explain_leave(config: &Config) {
+    if config.leaves {
+        tracing::info!(
+            "--leave: this node leaves the cluster when it stops, unless that would reduce fault tolerance; a voter of a \
+             healthy cluster of three or five remains a member"
+        );
     }
 }
 

@@ -16,7 +16,8 @@ use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
 
 use super::config::{Address, Config, Options};
-use super::{backup, documents, metrics, owner};
+use super::startup_probes::StartupProbes;
+use super::{backup, documents, identity, metrics, owner};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -169,8 +170,13 @@ pub async fn assemble(
     binary: Binary,
     state: OpenState,
 ) -> Result<Assembled, Error> {
-    let collector_network = Some(environment.network.clone());
+    let configured = backup::open(&options.backup).map_err(Error::Backup)?;
+    let founding_check = backup::founding_check(&options.backup, configured.as_ref(), &environment);
+    let backup = binary.backup.or(configured);
+    let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
+    let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
     let (environment, tls) = with_tls(config, environment)?;
+    identity::add_client_facing(&options.identity, tls.as_deref()).map_err(Error::Tls)?;
     let http = listen(&environment, "http", &config.http).await?;
     let peer = listen(&environment, "peer", &config.peer).await?;
     let kafka = match &config.kafka {
@@ -190,37 +196,24 @@ pub async fn assemble(
         advertised(&config.advertise_http, http.local_addr()),
         advertised_kafka.clone(),
     ];
-    let mut node_config = node_config(config, addresses, &registry, binary.level_max);
-    node_config.backup = binary
-        .backup
-        .map_or_else(|| backup::open(&options.backup), |it| Ok(Some(it)))
-        .map_err(Error::Backup)?;
-    let open_state = move |directory: &Path| state(directory);
-    let node = Node::start(node_config, environment.clone(), open_state, peer).await?;
-    let meter = registry.meter();
-    let (linked, program_check) = (linked(&registry), program_check(registry.clone()));
-    let check = move |module: &[u8]| {
-        registry.check(module).map_err(|error| InvalidModule {
-            code: error.code(),
-            message: error.to_string(),
-        })
+    let probes = StartupProbes::start(&environment, http, tls.clone(), config.is_closed());
+    let node_config = node::Config {
+        founding_check,
+        backup,
+        ..node_config(config, options, addresses, &registry, binary.level_max, &probes)
     };
+    let open_state = move |directory: &Path| state(directory);
+    let started = Node::start(node_config, environment.clone(), open_state, peer).await;
+    let (http, node) = (probes.finish().await, started?);
     let edge_options = EdgeOptions {
-        module_check: Some(Arc::new(check)),
-        program_check: Some(program_check),
-        linked,
-        documents: documents::for_edge(),
-        transform_package: TRANSFORM_PACKAGE,
         topics: Some(node.topics()),
-        binary: env!("CARGO_PKG_VERSION").to_owned(),
-        meter,
-        auth: auth_options(config, &environment, &tls)?,
+        auth: auth_options(config, &environment, &tls, jwts)?,
         allowed_hosts: config.allowed_hosts.clone(),
         observe: ObserveOptions {
             collector_network,
             ..metrics::options(config, &environment, &node, tls)
         },
-        ..EdgeOptions::default()
+        ..application_options(registry)
     };
     let kafka = kafka.map(|listener| KafkaPort {
         listener,
@@ -236,11 +229,35 @@ pub async fn assemble(
     })
 }
 
+/// Returns the options of the edge that concern the applications that this binary can run.
+fn application_options(registry: Registry) -> EdgeOptions {
+    let meter = registry.meter();
+    let (linked, program_check) = (linked(&registry), program_check(registry.clone()));
+    let check = move |module: &[u8]| {
+        registry.check(module).map_err(|error| InvalidModule {
+            code: error.code(),
+            message: error.to_string(),
+        })
+    };
+    EdgeOptions {
+        module_check: Some(Arc::new(check)),
+        program_check: Some(program_check),
+        linked,
+        documents: documents::for_edge(),
+        transform_package: TRANSFORM_PACKAGE,
+        binary: env!("CARGO_PKG_VERSION").to_owned(),
+        meter,
+        ..EdgeOptions::default()
+    }
+}
+
 fn node_config(
     config: &Config,
+    options: &Options,
     [peer_address, http_address, kafka_address]: [String; 3],
     registry: &Registry,
     level_max: Level,
+    probes: &StartupProbes,
 ) -> node::Config {
     node::Config {
         name: config.name.clone(),
@@ -248,7 +265,10 @@ fn node_config(
         peer_address,
         http_address,
         kafka_address,
-        join: config.join.as_ref().map(ToString::to_string),
+        join: options.founding.join_addresses(config),
+        bootstrap: options.founding.bootstrap,
+        founding_check: None,
+        report_wait: Some(probes.reporter()),
         zone: config.zone.clone(),
         named: config.named,
         learner: config.learner,
@@ -312,10 +332,10 @@ fn auth_options(
     config: &Config,
     environment: &Environment,
     tls: &Option<Arc<TlsReloader>>,
+    jwts: Option<Arc<Jwts>>,
 ) -> Result<AuthOptions, Error> {
-    let jwts = config.jwt.clone().map(|rules| Jwts::open(environment, rules));
     Ok(AuthOptions {
-        jwts: jwts.transpose().map_err(Error::Jwt)?,
+        jwts,
         tls: tls.clone(),
         is_strict: config.is_closed(),
         owner: Some(owner::hash(environment, &config.data).map_err(Error::Owner)?),
@@ -323,10 +343,7 @@ fn auth_options(
 }
 
 const TRANSFORM_PACKAGE: &[(&str, &[u8])] = &[
-    (
-        "manifest.toml",
-        include_bytes!("../../../../apps/transform/manifest.toml"),
-    ),
+    ("manifest.toml", include_bytes!("../../bundled/transform/manifest.toml")),
     ("transform.wasm", transform::MODULE),
 ];
 

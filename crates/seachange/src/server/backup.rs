@@ -1,8 +1,11 @@
 //! Opens the destination of a node's continuous backup.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use node::backup::Options;
+use environment::Environment;
+use node::backup::{Bucket, Options};
+use node::{FoundingCheck, FoundingRefusal};
 use objects::{Access, Location};
 
 use super::config::Backup;
@@ -32,4 +35,36 @@ pub fn open(settings: &Backup) -> Result<Option<Options>, objects::Error> {
         snapshot_interval: Duration::from_hours(settings.snapshot_hours),
         snapshot_log_bytes_min: SNAPSHOT_LOG_BYTES_MIN,
     }))
+}
+
+/// Returns a check that the destination holds no other cluster's backup, unless the settings allow that. Empty nodes that
+/// find such a backup have usually lost their disks, and must not silently start over.
+pub fn founding_check(
+    settings: &Backup,
+    options: Option<&Options>,
+    environment: &Environment,
+) -> Option<FoundingCheck> {
+    let options = options.filter(|_| !settings.allows_other_clusters)?;
+    let (bucket, url) = (
+        Bucket::new(environment, options.store.clone()),
+        options.destination.clone(),
+    );
+    Some(Arc::new(move || Box::pin(require_unused(bucket.clone(), url.clone()))))
+}
+
+async fn require_unused(bucket: Bucket, url: String) -> Result<(), FoundingRefusal> {
+    let clusters = bucket.clusters_with_data().await.map_err(|error| {
+        FoundingRefusal::Wait(format!(
+            "cannot check whether the backup destination {url} holds another cluster's backup: {error}"
+        ))
+    })?;
+    if clusters.is_empty() {
+        return Ok(());
+    }
+    let ids: Vec<String> = clusters.iter().map(|cluster| cluster.name()).collect();
+    Err(FoundingRefusal::Refuse(format!(
+        "cannot found a new cluster, because {url} holds the backup of cluster {}. To get its data back, run \
+         `seachange restore --from URL`. To start empty, use another --backup-url, or pass --backup-allow-other-clusters",
+        ids.join(", ")
+    )))
 }

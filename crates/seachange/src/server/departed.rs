@@ -14,7 +14,8 @@ use environment::Disk;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 8] = [
+const NODE_FILES: [&str; 9] = [
+    "level-hold",
     "identity",
     "notes",
     "fault",

@@ -92,12 +92,20 @@ impl NodeMetricsSource {
         );
         let own = self.tls.as_ref().and_then(|tls| tls.own());
         own.iter().for_each(|own| expires.is(own.expires_ms / 1000));
+        let client_facing = self.tls.as_ref().and_then(|tls| tls.client_facing());
+        let label = [("certificate", "client_facing")];
+        client_facing
+            .iter()
+            .for_each(|it| expires.of(&label, it.expires_ms / 1000));
         let mut lifetime = page.gauge(
             "seachange_certificate_lifetime_seconds",
             "Length of the validity period of the node's certificate.",
         );
         own.iter()
             .for_each(|own| lifetime.is(own.expires_ms.saturating_sub(own.begins_ms) / 1000));
+        client_facing
+            .iter()
+            .for_each(|it| lifetime.of(&label, it.expires_ms.saturating_sub(it.begins_ms) / 1000));
         self.process_part(page);
         self.disk_part(page);
     }

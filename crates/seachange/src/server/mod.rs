@@ -6,6 +6,7 @@ pub mod config;
 pub mod departed;
 pub(crate) mod documents;
 pub(crate) mod gateway;
+mod identity;
 mod launcher;
 pub mod metrics;
 pub mod owner;

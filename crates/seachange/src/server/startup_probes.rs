@@ -120,4 +120,8 @@ impl Listener for SharedListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
         self.0.accept()
     }
+
+    fn accept_with_local(&self) -> BoxFuture<'_, io::Result<environment::Incoming>> {
+        self.0.accept_with_local()
+    }
 }

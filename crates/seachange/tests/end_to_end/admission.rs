@@ -205,7 +205,15 @@ async fn backup_right_allows_only_audited_backups() {
     CommandLine::at(address.clone()).ok(&["access", "bootstrap", "--data", &data, "--write", &path("admin")]);
     let admin = cli("admin");
     admin.ok(&["role", "set", "archivist", "--grant", "backup"]);
-    admin.ok(&["token", "create", "cron", "--role", "archivist", "--write", &path("cron")]);
+    admin.ok(&[
+        "token",
+        "create",
+        "cron",
+        "--role",
+        "archivist",
+        "--write",
+        &path("cron"),
+    ]);
     admin.ok(&["access", "require"]);
 
     let cron = cli("cron");
@@ -217,7 +225,8 @@ async fn backup_right_allows_only_audited_backups() {
     // Without a quorum, the request cannot be audited, but the node still provides its snapshots and log.
     cluster.kill(1).unwrap();
     let token = std::fs::read_to_string(path("cron")).unwrap().trim().into();
-    let environment = credentials::SecureNetwork::around(environment, None, credentials::Plaintext::Refused, Some(token));
+    let environment =
+        credentials::SecureNetwork::around(environment, None, credentials::Plaintext::Refused, Some(token));
     let survivor = client::Admin::new(environment, Options::new([address])).unwrap();
     survivor.begin_copy().await.unwrap();
     let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();

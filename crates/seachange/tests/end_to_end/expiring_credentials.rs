@@ -48,9 +48,17 @@ async fn metrics_show_expiry_and_lifetime() {
     let scrape = Scrape::read(&admin.metrics().await.unwrap());
     let now = (environment::real::environment().clock.wall_ms() / 1000) as f64;
     for (kind, days) in [("certificate", 365.0), ("ca", 3650.0), ("token", 2.0)] {
-        let value = |what| scrape.value(&format!("seachange_{kind}_{what}_seconds"), &[]).expect(kind);
+        let value = |what| {
+            scrape
+                .value(&format!("seachange_{kind}_{what}_seconds"), &[])
+                .expect(kind)
+        };
         let in_days = |seconds: f64| (seconds / DAY_SECONDS as f64).round();
-        assert_eq!((in_days(value("expires") - now), in_days(value("lifetime"))), (days, days), "{kind}");
+        assert_eq!(
+            (in_days(value("expires") - now), in_days(value("lifetime"))),
+            (days, days),
+            "{kind}"
+        );
     }
     cluster.stop().await;
 }

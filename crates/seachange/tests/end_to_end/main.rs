@@ -1,10 +1,12 @@
 //! End-to-end tests that run the real binary with real processes, sockets and disks.
 
+mod admission;
 mod backup;
 mod bad_data;
 mod bad_input;
 mod bad_packages;
 mod binary;
+mod clean_stop;
 mod collections;
 mod command_line;
 mod consumers;
@@ -13,11 +15,14 @@ mod contract;
 mod credential_scope;
 mod demo;
 mod dev;
+mod expiring_credentials;
 mod flights;
 mod formats;
+mod founding;
 mod gateway;
 mod health;
 mod identifiers;
+mod identity;
 mod imports;
 mod kafka;
 mod killed;
@@ -50,4 +55,5 @@ mod signed;
 mod switch;
 mod tables;
 mod timers;
+mod tls_changes;
 mod unread_output;

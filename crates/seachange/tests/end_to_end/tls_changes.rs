@@ -22,9 +22,17 @@ async fn change_proceeds_without_a_member() {
         ..TlsRequest::default()
     };
     let id = admin.plan_tls(&request).await.unwrap().change.to_string();
-    assert_mentions(&line.ok(&["change", "show", &id]), &[&format!("proceed-without {id} c")]);
+    assert_mentions(
+        &line.ok(&["change", "show", &id]),
+        &[&format!("proceed-without {id} c")],
+    );
     // The switch must not depend on a readiness report that follows the exclusion.
-    let blockers = || line.json(&["change", "show", &id])["blockers"].as_array().unwrap().len();
+    let blockers = || {
+        line.json(&["change", "show", &id])["blockers"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
     assert!(becomes_true(&environment, || blockers() == 1).await);
     line.ok(&["change", "proceed-without", &id, "c"]);
     let is_finalized = || line.json(&["change", "show", &id])["stage"] == Stage::Finalized.to_string();
@@ -46,6 +54,9 @@ async fn quiet_period_has_a_countdown() {
     let report = admin.health().await.unwrap();
     let codes: Vec<HealthCode> = report.findings.iter().map(|it| it.code).collect();
     assert_eq!(codes, [HealthCode::ChangeWaiting, HealthCode::TlsQuietPeriod]);
-    assert_mentions(&line.ok(&["status", "--check"]), &["127.0.0.1 uses plaintext", "that minute ends in"]);
+    assert_mentions(
+        &line.ok(&["status", "--check"]),
+        &["127.0.0.1 uses plaintext", "that minute ends in"],
+    );
     cluster.stop().await;
 }

@@ -6,6 +6,7 @@ pub mod durable_log;
 pub mod ending;
 pub mod linearizable;
 pub mod logged_errors;
+pub mod one_cluster;
 pub mod sessions;
 pub mod staleness;
 pub mod watch;

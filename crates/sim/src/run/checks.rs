@@ -66,6 +66,7 @@ impl Run {
         let Some(machine) = self.fleet.of_incarnation(incarnation) else {
             return Ok(());
         };
+        self.one_cluster.check(machine)?;
         let watch = self.watches.entry(machine.founder).or_default();
         if is_raft_task && !watch.has_raft_changed(machine) {
             return Ok(());

@@ -79,12 +79,13 @@ impl Run {
         self.operate(async move { Ok(operator.admin().update_member(&member, &request).await.map(drop)?) })
     }
 
-    /// Deletes a stopped node's data directory. The founder is never wiped, because it would then found a new cluster.
+    /// Deletes a stopped node's data directory. Does nothing if the node would then found a new cluster.
     pub(super) fn wipe(&mut self, who: NodeSelector) -> Option<()> {
-        let number = self.resolve(who).filter(|number| *number > 1)?;
+        let number = self.resolve(who).filter(|number| self.rejoins_when_wiped(*number))?;
         let disk = self.stopped_machine(who)?.offline_disk();
         self.excuse_damage(number, Area::Log);
         disk.remove_dir_all(&data()).ok()?;
+        self.note_wipe(number);
         self.removed.remove(&number);
         disk.sync_dir(data().parent()?).ok()
     }

@@ -6,6 +6,7 @@ mod backup_check;
 mod checks;
 mod feed_check;
 mod final_checks;
+mod founding;
 mod members;
 mod milestones;
 mod recovery;
@@ -28,6 +29,7 @@ use crate::follower::Copied;
 use crate::operator::Operator;
 use crate::oracles::admission::Admissions;
 use crate::oracles::durability::Durability;
+use crate::oracles::one_cluster::OneCluster;
 use crate::oracles::sessions::IssuedSessions;
 use crate::oracles::staleness::Staleness;
 use crate::oracles::watch::{Finding, Watch};
@@ -99,6 +101,7 @@ struct Run {
     /// The observations of each cluster, by founder.
     watches: BTreeMap<Number, Watch>,
     staleness: Staleness,
+    one_cluster: OneCluster,
     admissions: Arc<Mutex<Admissions>>,
     durability: Durability,
     damage: checks::Damage,
@@ -204,6 +207,7 @@ impl Run {
             watches: BTreeMap::new(),
             admissions: Arc::default(),
             staleness: Staleness::default(),
+            one_cluster: OneCluster::default(),
             durability: Durability::default(),
             damage: checks::Damage::default(),
             triggers: triggers::Triggers::default(),
@@ -223,12 +227,19 @@ impl Run {
     }
 
     fn execute(&mut self, script: &mut Script) -> Result<(), Finding> {
-        self.set_up(script)?;
+        if script.founders == 0 {
+            self.set_up(script)?;
+        }
         let mut verdict = false;
         for at in 0..script.statements.len() {
             let statement = script.statements[at].clone();
             match statement {
                 Statement::Comment(_) => {}
+                Statement::SetUp => {
+                    self.triggers.cancel();
+                    self.heal();
+                    self.set_up(script)?;
+                }
                 Statement::At(time, action) => {
                     self.advance(self.began + time)?;
                     self.act(&action);

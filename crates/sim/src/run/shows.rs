@@ -54,6 +54,7 @@ impl Run {
                 versions.collect::<Vec<_>>().join(", ")
             }),
             Topic::Parked => self.each(|machine| Some(without_numbers(&machine.status()?.parked?))),
+            Topic::Waiting => self.waiting(),
             Topic::Stopped => self.each(|machine| Some(without_numbers(&machine.unrequested_exit()?))),
             Topic::Change(application) => match self.last_change(application) {
                 Some((stage, blockers)) => {

@@ -55,6 +55,7 @@ impl Script {
             ["seed", value] => self.seed = number(value)?,
             ["nodes", value] => self.nodes = number(value)?,
             ["beside", value] => self.second_nodes = number(value)?,
+            ["founders", value] => self.founders = number(value)?,
             ["level", value] => self.level = Some(number(value)?),
             ["clients", value] => self.clients = number(value)?,
             ["rest-ms", value] => self.rest_ms = number(value)?,
@@ -86,6 +87,7 @@ impl Script {
         let statement = match &words[..] {
             [] => return Ok(()),
             ["at", time, rest @ ..] => Statement::At(seconds(time)?, action(rest)?),
+            ["set-up"] => Statement::SetUp,
             ["wait", time] => Statement::Wait(seconds(time)?),
             ["await", name, limit] => Statement::Await(event(name)?, seconds(limit)?),
             ["until", rest @ ..] => Statement::Until(condition(rest)?),
@@ -310,6 +312,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["parked"] => Topic::Parked,
         ["stopped"] => Topic::Stopped,
         ["change", name] => Topic::Change(name.to_owned()),
+        ["waiting"] => Topic::Waiting,
         ["streams"] => Topic::Streams,
         ["leader"] => Topic::Leader,
         ["takeovers"] => Topic::Takeovers,

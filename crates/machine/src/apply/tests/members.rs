@@ -43,6 +43,17 @@ impl Run {
 }
 
 #[test]
+fn removal_names_a_blocker_until_it_ends() {
+    let mut run = Run::of_four();
+    let change = run.plan_members([1, 2]).expect("planned");
+    assert!(matches!(first_blocker(&run, change), BlockerKind::FutureVoters { .. }));
+    run.step(change, Step::Switch);
+    assert!(matches!(first_blocker(&run, change), BlockerKind::FutureVoters { .. }));
+    run.voters([1, 2], [4]);
+    assert_eq!(change::report(run.machine.catalog(), change, TimeMs(0)).blockers, []);
+}
+
+#[test]
 fn replaced_member_id_is_never_reused() {
     let mut run = Run::of_four();
     let change = run.plan_members([1, 2, 4]).expect("planned");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use machine::{Body, Catalog, ChangeAccess, Index, SkipEntry};
+use machine::{Body, Catalog, ChangeAccess, ChangeAdmission, ChangeRevocation, Index, SkipEntry};
 
 use super::Plan;
 use crate::backup::{Bucket, Error, History, entries};
@@ -79,6 +79,23 @@ fn revocation(catalog: &Catalog, body: &Body, keeps_tokens: bool) -> Option<Stri
         }
         Body::ChangeAccess(ChangeAccess::Require { credentials: true }) => {
             (!access.required).then(|| "required credentials from all clients".to_owned())
+        }
+        Body::ChangeRevocation(ChangeRevocation::Revoke { certificate, .. }) => {
+            let mut revoked = catalog.revoked_certificates();
+            let describe = || {
+                format!(
+                    "revoked the certificate {} of {:?}",
+                    certificate.fingerprint, certificate.name
+                )
+            };
+            revoked.all(|it| it.certificate.key != certificate.key).then(describe)
+        }
+        Body::ChangeAdmission(ChangeAdmission::Restrict) => {
+            (!catalog.cluster.admission.restricted).then(|| "restricted joining to admitted names".to_owned())
+        }
+        Body::ChangeAdmission(ChangeAdmission::Withdraw { name }) => {
+            let is_admitted = catalog.cluster.admission.names.contains(name);
+            is_admitted.then(|| format!("withdrew the admission of {name}"))
         }
         Body::PlanSecurity(plan) => {
             let after = &plan.security;

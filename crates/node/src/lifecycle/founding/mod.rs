@@ -181,6 +181,10 @@ impl Newcomer<'_> {
                 info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
                 Ok(Outcome::Joined(cluster, node))
             }
+            // A paused cluster admits the node as soon as it is resumed, so that rejection does not count.
+            Err(error) if error.to_string().contains(crate::backup::pause::PAUSED) => {
+                Err(self.rejected(seed, error.to_string(), Streaks::default()))
+            }
             Err(error) => Err(self.rejected(seed, error.to_string(), before)),
         }
     }

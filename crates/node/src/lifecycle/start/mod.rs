@@ -251,10 +251,10 @@ fn run_applier(
                 }
                 Err(StorageProblem::Damaged(detail) | StorageProblem::LogDamaged(detail)) => lifecycle.damaged(&detail),
             }
+            // Close the queue last, because any required repair must be recorded before Raft fails. After a requested
+            // stop, the queue stays open: Raft still commits entries until it is shut down.
+            queue.close();
         }
-        // Close the queue last. A closed queue signals that the node has stopped, and any required repair must be
-        // recorded by then.
-        queue.close();
     });
 }
 

@@ -279,6 +279,7 @@ fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
     if !certificate.hosts.is_empty() {
         rows.push(("hosts", certificate.hosts.join(", ")));
     }
+    rows.extend(certificate.spiffe_id.clone().map(|id| ("SPIFFE ID", id)));
     if !certificate.groups.is_empty() {
         let groups: Vec<&str> = certificate.groups.iter().map(String::as_str).collect();
         rows.push(("groups", groups.join(", ")));

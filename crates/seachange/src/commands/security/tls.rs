@@ -46,6 +46,8 @@ pub enum Command {
     /// Stop trusting a certificate authority once it is no longer in use
     #[command(after_help = "Example:\n  seachange tls distrust old-ca.crt")]
     Distrust(AuthorityArguments),
+    #[command(flatten)]
+    Revocation(super::revocation::Command),
 }
 
 const REQUIRE_HELP: &str = "\
@@ -84,6 +86,7 @@ impl Command {
     /// be rejected.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
+            Command::Revocation(command) => command.run(&environment).await,
             Command::Show(cluster) => show(&cluster, &environment).await,
             Command::Require { dry_run: true, change } => dry_run(&change.cluster, &environment).await,
             Command::Require { change, .. } => change.submit(&environment, only(true)).await,

@@ -5,6 +5,7 @@ mod address;
 mod backup;
 mod file;
 mod founding;
+mod host_name;
 mod identity;
 mod jwt;
 mod kind;
@@ -51,13 +52,14 @@ settings! {
         peer: Text.value_name(ADDRESS).default_value("127.0.0.1:7071") => peer: Address = address;
         /// Listening address for the Kafka protocol, such as 127.0.0.1:9092; port 0 selects a free port
         kafka: Text.value_name(ADDRESS).if_unset("disabled") => kafka: Option<Address> = optional_address;
-        /// Peer address of a member of the cluster to join
-        join: Text.value_name(ADDRESS) => join: Option<Address> = optional_address;
+        /// Comma-separated peer addresses of the cluster to join; they may include this node
+        join: List.value_name(ADDRESS) => join: Option<Address> = optional_address;
         /// Failure domain of the node, such as a data centre; members in one zone may fail together
         zone: Text.range(0..=machine::limits::ZONE_BYTES_MAX as u64) => zone: String = value;
         /// Join as a non-voting learner
         learner: Switch.default_value("false") => learner: bool = value;
-        /// Leave the cluster permanently when the node stops
+        /// Leave the cluster permanently when the node stops. The node remains a member if leaving would reduce fault
+        /// tolerance, as it would for a voter of a healthy cluster of three or five
         leave: Switch.default_value("false") => leaves: bool = value;
         /// Allow listening on non-loopback addresses without TLS or authentication
         insecure_network: Switch.default_value("false") => insecure_network: bool = value;
@@ -67,7 +69,7 @@ settings! {
         certificate: File;
         /// Private key of the certificate
         private_key: File.key("certificate_key").if_unset("the certificate's path with the extension .key");
-        /// Comma-separated certificate names that identify nodes; * is a wildcard
+        /// Comma-separated certificate names or SPIFFE IDs that identify nodes; * is a wildcard
         peer_names: Text.value_name("NAMES").if_unset("certificates in the group \"nodes\"")
             => peer_names: PeerNames = parse_peer_names;
         /// HTTP address to advertise
@@ -473,7 +475,7 @@ mod tests {
         assert!(refused("join = \"nowhere\"").contains("--join"));
         assert!(refused("http = \"127.0.0.1:7071\"").contains("both"));
         assert!(refused("[limits]\nlog_segment_bytes = 1").contains("--log-segment-bytes"));
-        assert!(refused("otlp_endpoint = \"https://a:4318\"").contains("--otlp-endpoint"));
+        assert!(refused("otlp_endpoint = \"grpc://a:4318\"").contains("--otlp-endpoint"));
         assert!(refused("slow_command_ms = 0").contains("--slow-command-ms"));
     }
 

@@ -4,7 +4,7 @@ use super::backup::{Backup, BackupFlags};
 use super::founding::{Founding, FoundingFlags, resolve_with_join_list};
 use super::identity::{Identity, IdentityFlags};
 use super::setting::{self, Source as _, settings};
-use super::{Config, Error, Flags, file, read};
+use super::{Config, Error, Flags, file, kind, read};
 
 settings! {
     /// The settings of [`Options`] as flags.
@@ -38,7 +38,10 @@ settings! {
     flags ServeFlags;
     /// All settings of a node.
     config Settings;
-    settings {}
+    settings {
+        /// Host name of the machine; the default for the node's name, and for advertising a wildcard address
+        host_name: Text.value_name("HOST");
+    }
     nested {
         base: Flags;
         options: OptionFlags;
@@ -61,7 +64,7 @@ impl Settings {
             Some(path) => read(path, file::parse_all)?,
             None => ServeFlags::default(),
         };
-        let settings = resolve_with_join_list(flags.or(&file))?;
+        let settings = resolve_with_join_list(super::host_name::with_defaults(flags.or(&file)))?;
         settings.config.check()?;
         Ok(settings)
     }

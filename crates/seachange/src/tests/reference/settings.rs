@@ -12,7 +12,10 @@ const NODE_SECTIONS: &Sections = &[
         "membership",
         "join bootstrap reuse-removed learner leave zone keep-removed-hours",
     ),
-    ("security", "ca certificate peer-names jwt- insecure-network"),
+    (
+        "security",
+        "ca certificate client-facing- peer-names jwt- insecure-network",
+    ),
     ("logging", "log slow-command-ms trace- otlp-"),
     ("backup", "backup-"),
     (

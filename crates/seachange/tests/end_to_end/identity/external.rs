@@ -43,7 +43,9 @@ impl Service {
     }
 
     async fn accept(&self) -> std::io::Result<Box<dyn Stream>> {
-        let (stream, _) = timeout(&real::environment(), TEST_MAX, self.listener.accept()).await.unwrap()?;
+        let (stream, _) = timeout(&real::environment(), TEST_MAX, self.listener.accept())
+            .await
+            .unwrap()?;
         let accepted = self.tls.accept(stream, Purpose::Clients).await?;
         assert_eq!(accepted.certificate, None);
         Ok(accepted.stream)
@@ -68,11 +70,17 @@ impl Service {
 fn key_and_jwt(id: &str) -> (Value, String) {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let key = EncodingKey::from_ec_pem(key.serialize_pem().as_bytes()).unwrap();
-    let (mut jwk, mut head) = (Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap(), Header::new(Algorithm::ES256));
+    let (mut jwk, mut head) = (
+        Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap(),
+        Header::new(Algorithm::ES256),
+    );
     (jwk.common.key_id, head.kid) = (Some(id.into()), Some(id.into()));
     let expires = real::environment().clock.wall_ms() / 1000 + 600;
     let claims = json!({"iss": "https://id.example", "client_id": "till", "sub": id, "exp": expires});
-    (json!({"keys": [jwk]}), jsonwebtoken::encode(&head, &claims, &key).unwrap())
+    (
+        json!({"keys": [jwk]}),
+        jsonwebtoken::encode(&head, &claims, &key).unwrap(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,11 +122,25 @@ async fn traces_reach_only_a_trusted_collector() {
     let collector = Service::start(&certificates).await;
     let (url, ca) = (collector.url(""), certificates.path("collector.crt"));
     std::fs::copy(certificates.path("ca.crt"), &ca).unwrap();
-    let flags = ["--otlp-endpoint", &url, "--otlp-ca", ca.to_str().unwrap(), "--trace-one-in", "1"];
+    let flags = [
+        "--otlp-endpoint",
+        &url,
+        "--otlp-ca",
+        ca.to_str().unwrap(),
+        "--trace-one-in",
+        "1",
+    ];
     let cluster = certificates.cluster(1, &flags).await;
     let cli = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     cli.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
-    let send = |id: &str| cli.ok(&["send", "ledger", "open", &json!({"id": id, "owner": "A", "balance": 1}).to_string()]);
+    let send = |id: &str| {
+        cli.ok(&[
+            "send",
+            "ledger",
+            "open",
+            &json!({"id": id, "owner": "A", "balance": 1}).to_string(),
+        ])
+    };
     send("ada");
     assert!(collector.accept().await.is_err());
     std::fs::copy(collector.own.path("ca.crt"), &ca).unwrap();

@@ -22,7 +22,10 @@ fn issue(certificates: &Certificates, authority: &str, name: &str, parameters: &
     root.distinguished_name.push(DnType::CommonName, authority);
     certificates.file(&format!("{authority}.crt"), &root.self_signed(&key).unwrap().pem());
     let (issuer, key) = (Issuer::new(root, key), KeyPair::generate().unwrap());
-    certificates.file(&format!("{name}.crt"), &parameters.signed_by(&key, &issuer).unwrap().pem());
+    certificates.file(
+        &format!("{name}.crt"),
+        &parameters.signed_by(&key, &issuer).unwrap().pem(),
+    );
     certificates.file(&format!("{name}.key"), &key.serialize_pem());
 }
 
@@ -41,7 +44,9 @@ impl Network for Hosts {
         Box::pin(async move {
             let known = self.addresses.lock().get(address).cloned();
             let direct = address.starts_with("127.0.0.1:").then(|| address.to_owned());
-            self.inner.connect(&known.or(direct).ok_or(io::ErrorKind::NotFound)?).await
+            self.inner
+                .connect(&known.or(direct).ok_or(io::ErrorKind::NotFound)?)
+                .await
         })
     }
 }
@@ -81,7 +86,10 @@ async fn nodes_share_a_wildcard_spiffe_certificate() {
     });
     let start = async |name: &str, advertised: &str, join: Option<&Running>| {
         let peer = hosts.bind("127.0.0.1:0").await.unwrap();
-        hosts.addresses.lock().insert(advertised.into(), peer.local_addr().to_string());
+        hosts
+            .addresses
+            .lock()
+            .insert(advertised.into(), peer.local_addr().to_string());
         let flags = Flags {
             peer: Some(PLACEHOLDER.into()),
             advertise_peer: Some(advertised.into()),
@@ -99,9 +107,16 @@ async fn nodes_share_a_wildcard_spiffe_certificate() {
     let a = start("a", "a.sea.test:1", None).await.unwrap();
     let b = start("b", "b.sea.test:1", Some(&a)).await.unwrap();
     let options = Options::new([b.http_address().to_string()]);
-    let members = Admin::new(certificates.environment(None), options).unwrap().members().await;
+    let members = Admin::new(certificates.environment(None), options)
+        .unwrap()
+        .members()
+        .await;
     assert_eq!(members.unwrap().members.len(), 2);
-    let error = start("c", "c.other.sea.test:1", Some(&a)).await.err().unwrap().to_string();
+    let error = start("c", "c.other.sea.test:1", Some(&a))
+        .await
+        .err()
+        .unwrap()
+        .to_string();
     assert!(error.contains("certificate"), "{error}");
     b.shutdown().await;
     a.shutdown().await;
@@ -118,12 +133,24 @@ async fn clients_and_nodes_get_different_certificates() {
     let cluster = certificates.cluster(2, &more).await;
     let public = certificates.trusting("public.crt", Some("ada"));
     let admin = Admin::new(public.clone(), Options::new(cluster.addresses())).unwrap();
-    let get = async |path: &str| admin.http().send(&HttpRequest::get(path)).await.unwrap().json::<Value>().unwrap();
+    let get = async |path: &str| {
+        admin
+            .http()
+            .send(&HttpRequest::get(path))
+            .await
+            .unwrap()
+            .json::<Value>()
+            .unwrap()
+    };
     assert_eq!(get("/v1/access").await["you"], "ada");
     // The node gets each member's report from that member's HTTP port.
     let report = get("/v1/tls/members").await;
     let members = report["members"].as_array().unwrap();
-    assert_eq!(members.iter().filter(|member| member["tls"].is_object()).count(), 2, "{report}");
+    assert_eq!(
+        members.iter().filter(|member| member["tls"].is_object()).count(),
+        2,
+        "{report}"
+    );
     let node = &cluster.nodes()[0];
     assert!(public.network.connect(node.kafka().unwrap()).await.is_ok());
     assert!(public.network.connect(node.peer()).await.is_err());

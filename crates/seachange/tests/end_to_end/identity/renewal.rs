@@ -92,7 +92,10 @@ async fn request(stream: &mut Box<dyn Stream>) -> String {
 }
 
 async fn is_closed(stream: &mut Box<dyn Stream>, limit: Duration) -> bool {
-    matches!(timeout(&real::environment(), limit, stream.read(&mut [0])).await, Ok(Ok(0)))
+    matches!(
+        timeout(&real::environment(), limit, stream.read(&mut [0])).await,
+        Ok(Ok(0))
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,13 +117,19 @@ async fn clients_continue_with_renewed_certificate() {
     let client = Client::connect(certificates.environment(Some("ada")), options).unwrap();
     let first = client.open_session().await.unwrap();
     let (ca, key) = (certificates.path("ca.crt"), certificates.path("ca.key"));
-    let renewed = Authority::open(&ca, &key, fixture.expires_ms).unwrap().client("ada", &[], 1).unwrap();
+    let renewed = Authority::open(&ca, &key, fixture.expires_ms)
+        .unwrap()
+        .client("ada", &[], 1)
+        .unwrap();
     certificates.file("ada.crt", &renewed.certificate);
     certificates.file("ada.key", &renewed.key);
     fixture.expire();
     assert_ne!(client.open_session().await.unwrap(), first);
     let response = request(&mut stream).await;
-    assert!(response.starts_with("HTTP/1.1 503") && response.contains("connection: close"), "{response}");
+    assert!(
+        response.starts_with("HTTP/1.1 503") && response.contains("connection: close"),
+        "{response}"
+    );
     assert!(is_closed(&mut stream, TEST_MAX).await);
     fixture.node.shutdown().await;
 }

@@ -62,13 +62,14 @@ pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Resul
     Ok(blocking.map(health::summary).collect())
 }
 
-/// Returns whether a finding makes it unsafe to stop a node. Timer problems and expiring credentials do not, because
-/// a rolling restart may be how the operator fixes them.
+/// Returns whether a finding makes it unsafe to stop a node. Problems with timers, credentials and the backup do not,
+/// because a rolling restart may be how the operator fixes them.
 fn blocks_restart(finding: &HealthFinding) -> bool {
     use HealthCode as C;
     let is_timers = matches!(finding.code, C::TimersLate | C::TimersFailed | C::TimersUncounted);
     let is_expiry = matches!(finding.code, C::CertificateExpiring | C::CaExpiring | C::TokenExpiring);
-    finding.severity != HealthSeverity::Info && !is_timers && !is_expiry
+    let is_backup = matches!(finding.code, C::BackupLagging | C::BackupGap);
+    finding.severity != HealthSeverity::Info && !is_timers && !is_expiry && !is_backup
 }
 
 /// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.

@@ -40,7 +40,7 @@ Examples:
   seachange roll --dry-run
 
 Followers are restarted first, and the leader last. Before each restart, the cluster must be healthy (seachange status --check).
-Expiring credentials and late or failed timers do not count. If one node's version changes, all nodes must end on that version.
+Expiring credentials, a lagging backup and timers do not count. If one node's version changes, all nodes must end on that version.
 The command stops at the first problem and prints how to resume.")]
 pub struct Arguments {
     /// Shell command that restarts a node; {host}, {name} and {http} are replaced with the node's values. If omitted,
