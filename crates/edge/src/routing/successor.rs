@@ -12,7 +12,7 @@ use crate::routing::proxy::{self, CLUSTER_HEADER, Upstream};
 use crate::routing::router::Router;
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 21] = [
+const LOCAL_PATHS: [&str; 22] = [
     "activity",
     "admission",
     "copies",

@@ -16,11 +16,12 @@ use crate::{
     ModuleChunk, RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
 };
 
+const NO_CLUSTER: &str = "the cluster is not initialized: its first log entry is missing";
+
 impl Machine {
     pub(crate) fn apply_control(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         if body.needs_genesis() && self.catalog.cluster.level == Level(0) {
-            let message = "the cluster is not initialized: its first log entry is missing";
-            return Ok(refused("no_cluster", message));
+            return Ok(refused("no_cluster", NO_CLUSTER));
         }
         let time = self.position.time;
         Ok(match body {
@@ -84,9 +85,7 @@ impl Machine {
             | Body::PlanTakeover(_)
             | Body::StepLineage(_)
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
-            elsewhere @ (Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_)) => {
-                return misrouted(&elsewhere);
-            }
+            Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
     }
 

@@ -185,19 +185,7 @@ pub(crate) async fn refound(
         true
     })?;
     let (table, key, mut row, mut catalog) = found.ok_or_else(no_catalog)?;
-    if options.reset_tls {
-        catalog.cluster.security = Security::default();
-    }
-    if lifts_deadlines {
-        catalog
-            .safeguard_states
-            .values_mut()
-            .for_each(|state| state.deadline = None);
-    }
-    // An entry before the restored one may have been skipped by a later decision, which the new log does not have.
-    for skipped in catalog.skipped.values_mut() {
-        skipped.by = skipped.by.min(header.index);
-    }
+    adjust(&mut catalog, header.index, options, lifts_deadlines);
     row.document = catalog.to_bytes().into();
     let (row, founded) = restore_row(table, &key, row, cluster, options.keep_tokens, &founder)?;
     let (node, level) = founded.ok_or_else(no_catalog)?;
@@ -232,6 +220,23 @@ pub(crate) async fn refound(
         rows: sums.rows,
         level,
     })
+}
+
+/// Applies the options of a restore to the old cluster's catalog at the entry `index`.
+fn adjust(catalog: &mut Catalog, index: Index, options: RestoreOptions<'_>, lifts_deadlines: bool) {
+    if options.reset_tls {
+        catalog.cluster.security = Security::default();
+    }
+    if lifts_deadlines {
+        catalog
+            .safeguard_states
+            .values_mut()
+            .for_each(|state| state.deadline = None);
+    }
+    // An entry before the restored one may have been skipped by a later decision, which the new log does not have.
+    for skipped in catalog.skipped.values_mut() {
+        skipped.by = skipped.by.min(index);
+    }
 }
 
 /// Copies the stream segments, so that the backup stays intact.

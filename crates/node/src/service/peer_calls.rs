@@ -84,13 +84,7 @@ impl PeerCallHandler {
                 self.fitness.count_forwarded(1);
                 Ok(Forwarded(self.submit_timed(request).await).to_bytes())
             }
-            Kind::Control => {
-                let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
-                if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
-                    return Err(CallFailure::new("commands cannot be sent as a control entry"));
-                }
-                Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
-            }
+            Kind::Control => self.propose_forwarded(&body).await,
             Kind::SnapshotOffer => {
                 let offer = Offer::from_bytes(&body).map_err(CallFailure::new)?;
                 Ok(self.maintenance.offered(offer).to_bytes())
@@ -116,6 +110,14 @@ impl PeerCallHandler {
             | Kind::Response
             | Kind::Failed => Err(CallFailure::new("a frame of this kind is not a valid request")),
         }
+    }
+
+    async fn propose_forwarded(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let entry = Entry::from_bytes(body).map_err(CallFailure::new)?;
+        if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
+            return Err(CallFailure::new("commands cannot be sent as a control entry"));
+        }
+        Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
     }
 
     /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.

@@ -18,7 +18,8 @@ impl<'a> Action<'a> {
 }
 
 impl Body {
-    /// Returns the action that the requester of this entry must be permitted to perform.
+    /// Returns the action that the requester of this entry must be permitted to perform. Entries that clients
+    /// never request are internal to the members, and require `operate`.
     #[must_use]
     pub fn required_action<'a>(&'a self, catalog: &'a Catalog) -> Action<'a> {
         match self {
@@ -33,9 +34,7 @@ impl Body {
             Body::PurgeTable(requested) => Action::with(Right::Change, &requested.application),
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
             Body::ControlConversion(requested) => Action::with(Right::Change, &requested.application),
-            Body::SwitchFeed(requested) if requested.on => {
-                Action::within(Right::Read, &requested.application, &requested.table)
-            }
+            Body::SwitchFeed(feed) if feed.on => Action::within(Right::Read, &feed.application, &feed.table),
             // Disabling a feed deletes events that other readers may need.
             Body::SwitchFeed(requested) => Action::with(Right::Change, &requested.application),
             Body::CommitConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
@@ -49,7 +48,6 @@ impl Body {
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
-            // Entries that clients never request are internal to the members, and require `operate` as well.
             Body::Genesis(_)
             | Body::Requests(_)
             | Body::RequestsBy(_)
