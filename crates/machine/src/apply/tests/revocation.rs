@@ -72,7 +72,7 @@ fn restore_retains_revocations_and_admissions() {
     run.report_certificate(2, certificate(2, 2));
     run.revoke(certificate(1, 1), "");
     run.control(Body::ChangeAdmission(ChangeAdmission::Restrict));
-    let row = Row::system(run.machine.catalog().to_bytes().into());
+    let row = Row::system(run.machine.catalog().to_bytes());
     let (row, _) = restore_row(SYSTEM_TABLE, CATALOG_KEY, row, ClusterId(8), false, &node(1, "z")).unwrap();
     let restored = Catalog::from_bytes(&row.document).unwrap();
     assert_eq!(restored.revoked_certificates().count(), 1);
