@@ -58,20 +58,19 @@ class Kubelet:
 
     def _run(self) -> None:
         while not self._stopping.wait(0.3):
-            for pod in self._api.request("GET", f"/api/v1/namespaces/{self._namespace}/pods")["items"]:
-                self._synchronize(pod)
+            self._synchronize(self._api.request("GET", f"/api/v1/namespaces/{self._namespace}/pods")["items"])
             self._publish_endpoints()
             self.fewest_ready = min(self.fewest_ready, sum(pod.is_ready for pod in self.pods()))
 
-    def _synchronize(self, pod: Object) -> None:
-        uid, name = pod["metadata"]["uid"], pod["metadata"]["name"]
-        if "deletionTimestamp" in pod["metadata"]:
-            if uid in self.history:
-                self.history[uid].deleted.set()
-        elif uid not in self.history:
+    def _synchronize(self, pods: list[Object]) -> None:
+        wanted = {pod["metadata"]["uid"]: pod for pod in pods if "deletionTimestamp" not in pod["metadata"]}
+        for uid in self.history.keys() - wanted.keys():
+            self.history[uid].deleted.set()
+        for uid in wanted.keys() - self.history.keys():
+            name = wanted[uid]["metadata"]["name"]
             binding = {"metadata": {"name": name}, "target": {"kind": "Node", "name": NODE}}
             self._api.request("POST", f"/api/v1/namespaces/{self._namespace}/pods/{name}/binding", binding)
-            self.history[uid] = Pod(self._api, pod)
+            self.history[uid] = Pod(self._api, wanted[uid])
             self._tasks.append(self._threads.submit(self.history[uid].run))
 
     def _publish_endpoints(self) -> None:

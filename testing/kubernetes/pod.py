@@ -4,6 +4,7 @@ import re
 import subprocess
 import threading
 import time
+import urllib.error
 
 import volumes
 from container import ENTRYPOINT, Container, Mount
@@ -50,7 +51,12 @@ class Pod:
         self.deleted.wait()
         self.network.remove()
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.metadata["uid"]}}
-        self._api.request("DELETE", f"{self._namespace}/pods/{self.name}", options)
+        try:
+            self._api.request("DELETE", f"{self._namespace}/pods/{self.name}", options)
+        except urllib.error.HTTPError as error:
+            # A pod that has ended is deleted without a grace period, so it may be gone or replaced already.
+            if error.code not in (404, 409):
+                raise
 
     def crash(self) -> None:
         """Kills the container and does not restart it, as if its machine had been lost."""
