@@ -20,6 +20,8 @@ VALUES = {
     "kafka": {"enabled": True},
     "serviceMonitor": {"enabled": True, "tokenSecretName": "seachange-metrics"},
     "settings": {"log_segment_bytes": "8MiB"},
+    # Lets development builds share compiled modules, which makes pods start faster.
+    "extraEnv": [{"name": "SEACHANGE_CODE_CACHE", "value": "/backups/wasm-code"}],
     "extraVolumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}],
     "extraVolumeMounts": [{"name": "backups", "mountPath": "/backups"}],
 }
@@ -122,7 +124,7 @@ class LifecycleTest(unittest.TestCase):
         members, pods = self.release.members(), self.kubelet.pods()
         self.kubelet.fewest_ready = 3
         self.release.values["image"] = {"tag": "next"}
-        public = self.release.issue_certificate("public-tls", "public", "public", [HOST])
+        public = self.release.issue_certificate("public-tls", "public", "service", [HOST])
         tls = {"clientFacingSecretName": "public-tls", "peerNames": NODE_HOSTS[:1]}
         self.release.values["tls"] = VALUES["tls"] | tls
         self.release.helm("upgrade")
