@@ -97,6 +97,7 @@ impl World {
             join: Vec::from_iter(join.map(str::to_owned)),
             bootstrap: false,
             founding_check: None,
+            backup: None,
             report_wait: None,
             zone: String::new(),
             named: false,

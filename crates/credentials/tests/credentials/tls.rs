@@ -353,6 +353,7 @@ async fn distrusting_ca_disconnects_peers() {
             trusted: vec![der(&next)],
             distrusted,
             only_secured: true,
+            ..Security::default()
         });
         caller.write_u8(7).await.unwrap();
         caller.flush().await.unwrap();

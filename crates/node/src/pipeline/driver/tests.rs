@@ -62,6 +62,7 @@ async fn start(directory: &Path) -> Node {
         join: Vec::new(),
         bootstrap: false,
         founding_check: None,
+        backup: None,
         report_wait: None,
         zone: String::new(),
         named: false,
