@@ -114,6 +114,7 @@ ip link add name lan type bridge
 ip address add 192.0.2.254/24 dev lan
 ip link set dev lan up
 rm "$root/etc/hosts"
+echo "127.0.0.1 localhost" >"$root/etc/hosts"
 number=0
 for name in a b c; do
     number=$((number + 1))
@@ -125,7 +126,7 @@ for name in a b c; do
     ip -n $name link set eth0 up
     ip -n $name link set lo up
     inside sh -ec "cd /tmp
-        seachange cert create-node $name --host $name.example
+        seachange cert create-node $name --host $name.example --host localhost
         cp -a /etc/seachange etc-$name
         install -d -o seachange -g seachange -m 700 data-$name
         install -m 644 certs/ca.crt etc-$name/ca.crt
@@ -140,10 +141,11 @@ for name in a b c; do
         exec ${as_service[*]} $(unit_command $name.example)" >$name.log 2>&1 &
 done
 cluster=(--at a.example:7070 --ca /tmp/certs/ca.crt)
-eventually inside seachange access bootstrap --data /tmp/data-a --write /tmp/admin.token "${cluster[@]}"
+eventually ip netns exec b chroot "$root" seachange access bootstrap --data /tmp/data-b --write /tmp/admin.token \
+    --at localhost:7070 --ca /tmp/certs/ca.crt
 has_three_voters() {
     inside seachange status --check "${cluster[@]}" --token-file /tmp/admin.token >status.log &&
-        [ "$(grep -cE '^ *[abc] .*(leader|follower|voter)' status.log)" = 3 ]
+        [ "$(grep -cE '^[0-9]+ +[abc] +(leader|follower|voter) ' status.log)" = 3 ]
 }
 eventually has_three_voters
 cat status.log
