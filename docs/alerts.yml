@@ -196,7 +196,7 @@ groups:
           runbook: "docs/runbooks/full-disk.md"
 
       - alert: SeachangeBackupLagging
-        expr: min by (cluster) (seachange_backup_age_seconds * on (job, instance) group_left (cluster) seachange_node_info) > 60
+        expr: max by (cluster) (seachange_backup_age_seconds * on (job, instance) group_left (cluster) seachange_node_info) > 60
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -27,15 +27,15 @@ tests:
               summary: "node a:1 cannot reach a leader that has a quorum"
               runbook: "docs/runbooks/lost-node.md"
 
-  - name: the backup lags on every node of one cluster, and on one node of another
+  - name: the backup of one cluster lags, although an isolated follower has nothing to upload
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
       - {series: 'seachange_node_info{job="seachange", instance="b:1", cluster="bb"}', values: '1x40'}
-      - {series: 'seachange_node_info{job="seachange", instance="b:2", cluster="bb"}', values: '1x40'}
+      - {series: 'seachange_node_info{job="seachange", instance="a:2", cluster="aa"}', values: '1x40'}
       - {series: 'seachange_backup_age_seconds{job="seachange", instance="a:1"}', values: '0+15x40'}
-      - {series: 'seachange_backup_age_seconds{job="seachange", instance="b:1"}', values: '0+15x40'}
-      - {series: 'seachange_backup_age_seconds{job="seachange", instance="b:2"}', values: '1x40'}
+      - {series: 'seachange_backup_age_seconds{job="seachange", instance="b:1"}', values: '1x40'}
+      - {series: 'seachange_backup_age_seconds{job="seachange", instance="a:2"}', values: '1x40'}
       - {series: 'seachange_backup_gaps_total{job="seachange", instance="a:1"}', values: '0x16 1x24'}
     alert_rule_test:
       - {eval_time: 1m, alertname: SeachangeBackupLagging, exp_alerts: []}

@@ -14,7 +14,7 @@ use super::{Error, Inventory};
 use crate::storage::error::StorageError;
 
 /// The timeout of a request that transfers at most one page or chunk.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of a listing that can have hundreds of thousands of keys, and of the end of a multipart upload.
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 /// Pages and manifests are far smaller than this, so a larger object is not read into memory.

@@ -7,8 +7,9 @@ use std::io;
 use std::path::Path;
 
 use environment::Disk;
-use machine::ReadError;
+use machine::{Body, ChangeStep, ReadError, change};
 
+use crate::background::{Proposer, StateWatch};
 use crate::state::applied_state::AppliedState;
 use crate::storage::maintenance::Maintenance;
 
@@ -43,4 +44,24 @@ pub async fn resume(maintenance: &Maintenance, state: &AppliedState) -> Result<b
     state.set_paused(false);
     tracing::info!("the restored cluster was resumed");
     Ok(true)
+}
+
+/// Advances changes of the TLS settings until the pause ends, so that an operator can secure the cluster before it
+/// accepts commands.
+pub async fn advance_security_changes(mut watch: StateWatch, proposer: Proposer) {
+    while watch.changed().await && watch.state.is_paused() {
+        let (catalog, time) = (watch.catalog(), watch.state.time());
+        let Some((id, ..)) = catalog.security_change() else {
+            continue;
+        };
+        if let Some(step) = change::report(&catalog, id, time).due {
+            let (change, reason) = (id, String::new());
+            if let Err(error) = proposer
+                .propose(Body::ChangeStep(ChangeStep { change, step, reason }))
+                .await
+            {
+                tracing::debug!(%error, "cannot advance the TLS change yet");
+            }
+        }
+    }
 }

@@ -167,6 +167,10 @@ fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
     let description = backup::audit_task::describe(options.as_ref());
     let task = backup::audit_task::run(watch(node), proposer(node), description);
     node.leader.environment().spawn("backup audit", task);
+    if node.applied_state.is_paused() {
+        let task = backup::pause::advance_security_changes(watch(node), proposer(node));
+        node.leader.environment().spawn("paused security", task);
+    }
     let Some((options, progress)) = options.zip(node.backup.clone()) else {
         return;
     };

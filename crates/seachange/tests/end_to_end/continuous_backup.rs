@@ -192,12 +192,14 @@ async fn restore_stops_before_a_change_and_lists_revocations() {
     let backup = Backup::in_directory();
     let (node, line) = backup.serve("data");
     open_accounts(&line);
-    line.ok(&["role", "set", "auditors", "--grant", "see"]);
+    let token = backup.path("admin.token");
+    line.ok(&["access", "bootstrap", "--data", &backup.path("data"), "--write", &token]);
+    line.ok(&["role", "set", "auditors", "--grant", "see", "--token-file", &token]);
     backup.catch_up(&line).await;
     let package = crate::binary::app("ledger-2").display().to_string();
     line.ok(&["app", "upgrade", "ledger", &package, "--confirm-within", "1h"]);
     let change = line.last_change().id;
-    line.ok(&["role", "remove", "auditors"]);
+    line.ok(&["role", "remove", "auditors", "--token-file", &token]);
     let last = backup.catch_up(&line).await;
     node.stop();
 

@@ -52,7 +52,7 @@ impl Plan {
         let named = all
             .iter()
             .filter(|it| epoch.is_none_or(|name| it.history.epoch.has_name(name)));
-        let mut candidates: Vec<_> = named.filter_map(|it| Some((it, start(it, target)?))).collect();
+        let mut candidates: Vec<_> = named.clone().filter_map(|it| Some((it, start(it, target)?))).collect();
         let Some((inventory, snapshot)) = candidates.pop() else {
             return Err(not_found(all, "the backup does not contain the requested state"));
         };
@@ -64,7 +64,17 @@ impl Plan {
                 other.last_time() >= began || other.history.epoch.number == inventory.history.epoch.number
             }
         };
-        if candidates.iter().any(is_rival) {
+        // A later epoch may have the target in its log, but no snapshot that leads to it.
+        let mut later = named
+            .filter(|it| it.history > inventory.history)
+            .flat_map(|it| &it.pages);
+        let is_superseded = later.any(|page| match target {
+            Target::Latest => true,
+            Target::Index(index) => (page.first..=page.last).contains(&index),
+            Target::BeforeChange(change) => (page.first..=page.last).contains(&Index(change.0)),
+            Target::Time(time) => (TimeMs(1)..=time).contains(&page.time),
+        });
+        if is_superseded || candidates.iter().any(is_rival) {
             let reason =
                 "the cluster was recovered, and several epochs contain the requested state; select one with --epoch";
             return Err(not_found(all, reason));
@@ -211,6 +221,19 @@ mod tests {
         assert_eq!(plan(&all, None, Target::Latest), Some((1, 35, 40)));
         assert_eq!(plan(&all, None, Target::Time(TimeMs(250))), None);
         assert_eq!(plan(&all, None, Target::BeforeChange(ChangeId(0))), None);
+    }
+
+    #[test]
+    fn abandoned_epoch_is_never_a_silent_fallback() {
+        let all = [
+            inventory("1", &[5], &[(3, 30)]),
+            inventory("2-0000abcd", &[], &[(25, 40)]),
+        ];
+        for target in [Target::Latest, Target::Index(Index(28))] {
+            assert_eq!(plan(&all, None, target), None);
+            assert!(plan(&all, Some("1"), target).is_some());
+        }
+        assert_eq!(plan(&all, None, Target::Index(Index(9))), Some((1, 5, 9)));
     }
 
     #[test]

@@ -40,6 +40,11 @@ impl Coverage {
         (self.run_start, self.tail) = (index, Some(index));
     }
 
+    /// Treats everything up to the tail as unrestorable, until a new snapshot is complete.
+    pub fn require_snapshot(&mut self) {
+        (self.restorable, self.run_start) = (None, self.tail.unwrap_or_default());
+    }
+
     pub fn add_page(&mut self, page: PageName) {
         match self.tail {
             Some(tail) if page.last < tail || (page.last == tail && self.page.is_some()) => return,
@@ -103,5 +108,10 @@ mod tests {
         assert_eq!(state(&coverage), (Some(12), true));
         coverage.add_snapshot(all.snapshots[1]);
         assert_eq!(state(&coverage), (Some(40), false));
+        // Listing the same objects again does not make them readable.
+        coverage.require_snapshot();
+        coverage.add_page(all.pages[2]);
+        coverage.add_snapshot(all.snapshots[1]);
+        assert_eq!(state(&coverage), (None, true));
     }
 }

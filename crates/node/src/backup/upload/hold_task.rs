@@ -22,7 +22,7 @@ pub(super) async fn run(uploader: Uploader) {
             if restorable < Some(index) {
                 break;
             }
-            (progress.lock().complete_at, pending) = (at, None);
+            (progress.lock().complete_at, pending) = (Some(at), None);
         }
 
         let purged = log.purged().map(|(purged, _)| purged).unwrap_or_default();

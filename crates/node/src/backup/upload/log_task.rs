@@ -100,7 +100,12 @@ impl LogTask {
             self.stalled_since.get_or_insert(now);
         }
         let stalled = self.stalled_since.zip(self.listed_at);
-        let uploads = is_leader || stalled.is_some_and(|(since, listed)| listed >= since + STEP_IN_DELAY);
+        let is_stalled = stalled.is_some_and(|(since, listed)| listed >= since + STEP_IN_DELAY);
+        // Only the leader leaves a gap, because it may still have the entries that this node has purged.
+        let has_entries = coverage
+            .tail
+            .is_none_or(|tail| self.uploader.log.term_at(tail).is_some());
+        let uploads = is_leader || (is_stalled && has_entries);
         if uploads && !self.is_verified {
             progress.lock().is_uploader = false;
             self.is_verified = self.verify(&coverage, is_leader).await?;
@@ -164,8 +169,13 @@ impl LogTask {
             match bucket.page(coverage.history, name).await {
                 Ok(theirs) => self.read(index, index).await?.last() == theirs.records.last(),
                 Err(error) if error.is_transient() => return Err(error),
-                // An unreadable page, such as one whose key was discarded, must not stop new uploads.
-                Err(_) => log.term_at(index).is_none_or(|ours| ours == term),
+                Err(error) => {
+                    warn!(%error, "the end of the backup is unreadable: the backup continues from a new snapshot");
+                    self.uploader
+                        .progress
+                        .update(coverage.history, Coverage::require_snapshot);
+                    log.term_at(index).is_none_or(|ours| ours == term)
+                }
             }
         } else {
             log.term_at(index).is_none_or(|ours| ours == term)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use environment::{Environment, Instant};
-use machine::{BackupStatus, Index};
+use machine::{BackupStatus, Index, TimeMs};
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{info, warn};
 
@@ -18,6 +18,7 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The progress of a node's continuous backup.
 pub struct BackupProgress {
     destination: String,
+    started: Instant,
     state: Mutex<State>,
 }
 
@@ -28,8 +29,8 @@ pub(super) struct State {
     pub is_uploader: bool,
     /// Whether the destination holds a different log under this cluster's id.
     pub has_conflict: bool,
-    /// The last time at which every applied entry was restorable, or the time at which the node started.
-    pub complete_at: Instant,
+    /// The last time at which every applied entry was restorable, unless that was before the node started.
+    pub complete_at: Option<Instant>,
     /// The last time at which this node left out entries.
     pub gap_at: Option<Instant>,
     pub gaps: u64,
@@ -45,14 +46,18 @@ impl BackupProgress {
             coverage: None,
             is_uploader: false,
             has_conflict: false,
-            complete_at: now,
+            complete_at: None,
             gap_at: None,
             gaps: 0,
             uploaded_bytes: 0,
             failures: 0,
             errors: BTreeMap::new(),
         });
-        BackupProgress { destination, state }
+        BackupProgress {
+            destination,
+            started: now,
+            state,
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -85,14 +90,21 @@ impl BackupProgress {
         }
     }
 
-    pub fn status(&self, now: Instant) -> BackupStatus {
+    /// `log_time` is the time of the last applied entry.
+    pub fn status(&self, now: Instant, log_time: TimeMs) -> BackupStatus {
         let state = self.lock();
         let milliseconds = |since: Instant| u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX);
         let coverage = state.coverage.filter(|_| !state.has_conflict);
+        let restorable = coverage.and_then(|coverage| coverage.restorable);
+        // A restart must not make a backup that keeps failing look recent.
+        let is_failing = state.complete_at.is_none() && !state.errors.is_empty();
+        let behind_ms = restorable
+            .filter(|_| is_failing)
+            .map_or(0, |(_, time)| log_time.0.saturating_sub(time.0));
         BackupStatus {
             destination: self.destination.clone(),
-            restorable: coverage.and_then(|coverage| coverage.restorable),
-            age_ms: milliseconds(state.complete_at.min(now)),
+            restorable,
+            age_ms: milliseconds(state.complete_at.unwrap_or(self.started).min(now)).max(behind_ms),
             gap_age_ms: state.gap_at.map(|at| milliseconds(at.min(now))),
             error: state.errors.values().next().cloned(),
             gaps: state.gaps,

@@ -69,7 +69,7 @@ impl Uploader {
         let history = coverage.history;
         let previous = self.bucket.snapshots(history).await?.pop();
         let reusable = self.reusable_segments(history, previous).await?;
-        let _segments = self.maintenance.hold_segments().await?;
+        let held_segments = self.maintenance.hold_segments().await?;
         let header = self.intact_snapshot(at_least).await?;
         let summary = self.watch.state.summary();
         if History::of(&summary.catalog) != history {
@@ -94,9 +94,10 @@ impl Uploader {
             }
             unshared_bytes += extent.segments.last().map_or(0, |segment| segment.bytes);
         }
+        drop(held_segments);
         // A restarted node continues the log after the newest snapshot, so the log before it must be uploaded first.
         let is_log_behind = || self.progress.coverage().is_some_and(|it| it.tail < Some(name.index));
-        while is_log_behind() && self.progress.lock().is_uploader && !self.disk_space.is_low() {
+        while is_log_behind() && self.progress.lock().is_uploader {
             self.watch.environment.sleep(POLL_INTERVAL).await;
         }
         let expired = match previous {

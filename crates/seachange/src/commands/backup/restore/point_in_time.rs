@@ -83,9 +83,10 @@ pub(super) async fn run(
         .await
         .map_err(explain)?;
     output::progress(format!(
-        "restoring entry {} of cluster {}, from the snapshot at entry {}",
+        "restoring entry {} of cluster {}, epoch {}, from the snapshot at entry {}",
         plan.last,
         plan.history.cluster.name(),
+        plan.history.epoch,
         plan.snapshot.index
     ));
     let staging = Staging::create(&*environment.disk, &arguments.from, data)?;
@@ -106,6 +107,11 @@ pub(super) async fn run(
     let mut warnings = security::warnings(&outcome.catalog, options);
     let undone = outcome.undone_revocations.iter();
     warnings.extend(undone.map(|revocation| format!("this revocation is undone, so repeat it: {revocation}")));
+    let admission = &outcome.catalog.cluster.admission;
+    warnings.extend(admission.restricted.then(|| {
+        let names = Vec::from_iter(admission.names.iter().map(String::as_str)).join(", ");
+        format!("these names are admitted, even if their members were removed after the restored entry: {names}")
+    }));
     let gap = (target == Target::Latest && plan.backup_end > plan.last).then(|| {
         let (first, last) = (plan.last.next(), plan.backup_end);
         format!("the backup has a gap after the restored entry, so entries {first} to {last} cannot be restored")
