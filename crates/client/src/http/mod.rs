@@ -457,6 +457,8 @@ impl Http {
         match (failed.sent, request.repeat) {
             (true, _) if request.has_session() => Attempt::InDoubt(failed.reason),
             (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
+            // An idempotent write is retried, but may have taken effect even if every attempt fails.
+            (true, RetryPolicy::Freely) if !request.is_read() => Attempt::InDoubt(failed.reason),
             _ if failed.timed_out => Attempt::TimedOut(failed.reason),
             (true, RetryPolicy::Freely) | (false, RetryPolicy::Freely | RetryPolicy::IfNotDone) => {
                 Attempt::Retryable(Error::Unavailable(failed.reason))

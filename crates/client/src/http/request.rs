@@ -98,9 +98,15 @@ impl HttpRequest {
         self.headers.iter().any(|(header, _)| header.eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether the request is a write that its session protects from being applied twice.
+    /// Returns whether the request is a write that its session protects from being applied twice. Other routes ignore the
+    /// session's headers.
     pub(super) fn has_session(&self) -> bool {
-        self.has_header(SESSION_HEADER) && self.has_header(SEQUENCE_HEADER)
+        let parts: Vec<&str> = self.path.split('?').next().unwrap_or_default().split('/').collect();
+        let uses_session = matches!(
+            parts[..],
+            ["", "v1", "apps", _, "commands", _] | ["", "v1", "apps", _, "blobs"] | ["", "v1", "collections", _, _, ..]
+        );
+        uses_session && self.has_header(SESSION_HEADER) && self.has_header(SEQUENCE_HEADER)
     }
 
     /// Returns whether any healthy node should respond quickly. This excludes `PUT`, which can write a whole module to
@@ -133,6 +139,20 @@ pub(crate) fn query_string(pairs: &[(&str, Option<String>)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn session_protects_only_routes_that_use_it() {
+        let has_session = |path| {
+            let request = HttpRequest::post(path, "").header(SESSION_HEADER, "7");
+            request.header(SEQUENCE_HEADER, "1").has_session()
+        };
+        assert!(
+            ["/v1/apps/a/commands/c?version=2", "/v1/collections/c/bulk"]
+                .into_iter()
+                .all(has_session)
+        );
+        assert!(!["/v1/level/raise", "/v1/collections/c"].into_iter().any(has_session));
+    }
 
     #[test]
     fn keys_and_parameters_are_escaped() {

@@ -57,18 +57,19 @@ async fn proxy_error_is_retried_only_if_safe() {
 }
 
 #[tokio::test]
-async fn session_write_is_unknown_at_the_deadline() {
+async fn retried_write_is_unknown_at_the_deadline() {
     let environment = environment();
-    let proxy = FakeHttp::start(&environment).await;
-    let options = Options::new([proxy.address()]).deadline(Duration::from_secs(1));
-    let http = Http::new(environment.clone(), options).unwrap();
-    let request = in_session();
-    let error = drive_until(&environment, http.send(&request), async {
-        proxy.next_request().await.respond("504 X", PAGE).await;
-        drop(proxy);
-        std::future::pending().await
-    });
-    assert_eq!(error.await.unwrap_err().code(), Code::OutcomeUnknown);
+    for request in [in_session(), HttpRequest::put("/v1/access", "{}")] {
+        let proxy = FakeHttp::start(&environment).await;
+        let options = Options::new([proxy.address()]).deadline(Duration::from_secs(1));
+        let http = Http::new(environment.clone(), options).unwrap();
+        let error = drive_until(&environment, http.send(&request), async {
+            proxy.next_request().await.respond("504 X", PAGE).await;
+            drop(proxy);
+            std::future::pending().await
+        });
+        assert_eq!(error.await.unwrap_err().code(), Code::OutcomeUnknown);
+    }
 }
 
 #[tokio::test]
