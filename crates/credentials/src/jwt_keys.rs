@@ -44,13 +44,17 @@ impl RemoteKeys {
     /// Replaces the keys with those in a downloaded JWK set.
     ///
     /// # Errors
-    /// Fails, and retains the previous keys, if the document is too large or contains no usable key.
+    /// Fails if the document is too large or contains no usable key. The previous keys are then retained, unless the
+    /// document is a JWK set, which means that the provider has withdrawn them.
     pub fn replace(&self, document: &[u8]) -> Result<(), &'static str> {
         if document.len() as u64 > FILE_BYTES_MAX {
             return Err("the response is too large for a JWK set");
         }
         let keys = jwks(&String::from_utf8_lossy(document));
         if keys.is_empty() {
+            if json::parse(document).is_ok_and(|value| value["keys"].is_array()) {
+                *self.keys.lock() = Arc::default();
+            }
             return Err(
                 "the response is not a JWK set with an RSA, P-256, P-384 or Ed25519 key: use the jwks_uri \
                         from the provider's /.well-known/openid-configuration",

@@ -389,7 +389,8 @@ impl TlsReloader {
     /// Fails if the handshake does. The error has a human-readable explanation.
     pub async fn connect(&self, stream: Box<dyn Stream>, address: &str) -> io::Result<Box<dyn Stream>> {
         let name = server_name(address)?;
-        let connector = TlsConnector::from(self.configs().outgoing.clone());
+        // The previous connection may have been closed because its certificate expired, just after it was renewed.
+        let connector = TlsConnector::from(self.configs_within(Duration::ZERO).outgoing.clone());
         match connector.connect(name, stream).await {
             Ok(stream) => {
                 revocation::check_server(&self.state.lock().security, stream.get_ref().1.peer_certificates())?;
@@ -407,9 +408,14 @@ impl TlsReloader {
     /// Returns the current configurations, reloading the files if they have changed. If the files are unusable, the
     /// previous configurations stay in use and the error is logged once.
     fn configs(&self) -> Arc<TlsConfigs> {
+        self.configs_within(RELOAD_INTERVAL)
+    }
+
+    /// Like [`TlsReloader::configs`], but checks the files unless they were checked less than `age_max` ago.
+    fn configs_within(&self, age_max: Duration) -> Arc<TlsConfigs> {
         let mut state = self.state.lock();
         let now = self.clock.now();
-        if now - state.last_checked < RELOAD_INTERVAL {
+        if now - state.last_checked < age_max {
             return state.current.clone();
         }
         state.last_checked = now;

@@ -337,4 +337,8 @@ async fn downloaded_keys_replace_earlier_ones() {
     assert!(jwts.read(&token).is_ok() && !jwts.lacks_key_for(&token));
     remote.replace(second.jwk().to_string().as_bytes()).unwrap();
     assert!(jwts.read(&token).is_err());
+    // The provider withdraws its last key.
+    remote.replace(first.jwk().to_string().as_bytes()).unwrap();
+    assert!(remote.replace(br#"{"keys":[]}"#).is_err());
+    assert!(jwts.read(&token).is_err());
 }

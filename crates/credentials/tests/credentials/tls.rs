@@ -372,8 +372,8 @@ async fn non_node_certificate_blocks_tls_change() {
     assert!(a.stands_against(&Security::default()).unwrap().contains("--peer-names"));
 }
 
-#[test]
-fn version_1_certificate_gets_a_remedy() {
+#[tokio::test]
+async fn version_1_certificate_gets_a_remedy() {
     let fixture = Fixture::new();
     fixture.node("a", 365);
     std::fs::write(fixture.path("a.crt"), include_str!("version_1.crt")).unwrap();
