@@ -85,6 +85,16 @@ impl Bucket {
     }
 }
 
+/// Returns a key that precedes `after` in the directory `start`, from which a listing may begin to save requests.
+///
+/// Servers that store a directory tree, such as SeaweedFS, omit keys if the offset is outside the directory, names a
+/// subdirectory, or has a character that sorts before `/`.
+fn safe_offset<'a>(start: &str, after: &'a str) -> Option<&'a str> {
+    let name = after.strip_prefix(start)?;
+    let plain = name.bytes().take_while(u8::is_ascii_alphanumeric).count();
+    (plain > 1).then(|| &after[..start.len() + plain - 1])
+}
+
 impl ObjectStore for Bucket {
     fn put<'a>(&'a self, key: &'a str, bytes: Vec<u8>) -> Operation<'a, ()> {
         Box::pin(async move {
@@ -113,11 +123,9 @@ impl ObjectStore for Bucket {
         Box::pin(async move {
             let (start, after) = (key::prefix(directory)?, after.unwrap_or_default());
             let (path, client) = (self.path(&start)?, self.client().await?);
-            // The offset only saves requests. Servers disagree about offsets that are outside the directory.
-            let mut objects = if after.starts_with(&start) && key::check(after).is_ok() {
-                client.list_with_offset(Some(&path), &self.path(after)?)
-            } else {
-                client.list(Some(&path))
+            let mut objects = match safe_offset(&start, after) {
+                Some(offset) => client.list_with_offset(Some(&path), &self.path(offset)?),
+                None => client.list(Some(&path)),
             };
             let mut keys = Vec::new();
             while let Some(object) = send(RESPONSE_TIMEOUT, objects.try_next()).await? {
