@@ -136,7 +136,12 @@ async fn hold_through_peer(api: &Api, catalog: &Catalog, leader: NodeId) -> Resu
     for registration in catalog.hold_level() {
         let decision = api.cluster.propose_to(leader, &Body::RegisterNode(registration)).await;
         // A hold is idempotent, so the client can repeat the request after any failure.
-        let unavailable = |error| ApiError::new(Code::Unavailable, format!("cannot hold the level: {error}"));
+        let unavailable = |error| {
+            ApiError::new(
+                Code::Unavailable,
+                format!("the leader did not record the hold: {error}"),
+            )
+        };
         if let Decision::Refused { code, reason } = decision.map_err(unavailable)? {
             return Err(codes::from_rejection(code, &reason));
         }

@@ -428,6 +428,14 @@ fn body_bytes(body: &Body) -> usize {
     }
 }
 
+fn registration_decision(proposed: Proposed) -> Decision {
+    match proposed {
+        Proposed::Done(index) => Decision::Done { index },
+        Proposed::Registered(node) => Decision::Registered(node),
+        Proposed::Refused(reason) => refused("node_invalid", reason),
+    }
+}
+
 /// Encodes `body` as an entry without a time, which the leader assigns.
 fn encode_unstamped(body: &Body) -> Vec<u8> {
     let (time, body) = (TimeMs(0), body.clone());
@@ -531,6 +539,10 @@ impl Forwarding for Handle {
     }
 
     fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
+        // A leader of release 0.1.0 does not know `Kind::Control`, but accepts registrations as a node's own reports.
+        if matches!(body, Body::RegisterNode(_)) {
+            return Box::pin(async { self.leader.propose(self, body.clone()).await.map(registration_decision) });
+        }
         Box::pin(self.leader.forward(leader, Kind::Control, encode_unstamped(body)))
     }
 }
@@ -697,7 +709,7 @@ impl Overview for Handle {
 
     fn backup(&self) -> Option<machine::BackupStatus> {
         let progress = self.backup.as_ref().filter(|_| !self.applied_state.is_paused())?;
-        Some(progress.status(self.metrics.clock.now()))
+        Some(progress.status(self.metrics.clock.now(), self.applied_state.time()))
     }
 
     fn is_paused(&self) -> bool {
