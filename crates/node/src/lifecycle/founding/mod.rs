@@ -1,4 +1,4 @@
-//! How a node without data gets into a cluster: it joins an existing one, or founds one.
+//! The entry of an empty node into a cluster: it joins an existing one, or founds one.
 //!
 //! The node surveys its join addresses in rounds. If a member responds, the node can only join. With `bootstrap`, the
 //! first founder in the sorted list founds a cluster once every founder is empty and has nominated it. Nothing is

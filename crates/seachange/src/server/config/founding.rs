@@ -6,7 +6,7 @@ use super::{Address, Config, Error, ServeFlags, Settings, file, kind};
 settings! {
     /// The settings of [`Founding`] as flags.
     flags FoundingFlags;
-    /// How an empty node founds or joins a cluster.
+    /// Settings that decide how an empty node founds or joins a cluster.
     config Founding;
     settings {
         /// Found a cluster if every address in --join belongs to an empty node

@@ -18,7 +18,7 @@ settings! {
         backup: BackupFlags;
     }
     derived {
-        /// How an empty node founds or joins a cluster.
+        /// Founding or joining a cluster.
         founding: Founding = founding;
         /// Additional certificates and identity providers.
         identity: Identity = identity;
