@@ -118,8 +118,7 @@ impl Driver {
         let pending = self.requests.get(&ticket);
         let may_be_applied = pending.is_some_and(|pending| pending.is_in_doubt());
         match error.code.retry() {
-            // The permission may have been revoked after the earlier attempt.
-            Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {
+            Retry::No if may_be_applied && error.code.can_differ_between_attempts() => {
                 let text = format!(
                     "an earlier attempt got no response, and this one was rejected: {}",
                     self.last_error

@@ -337,8 +337,7 @@ impl Http {
         loop {
             let error = match self.attempt(request, whole, deadline, retries).await {
                 Attempt::Done(done) => return Ok(done),
-                // The rejection of a retry says nothing about the earlier attempt.
-                Attempt::Final(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                Attempt::Final(error) if error.code().can_differ_between_attempts() => {
                     return Err(doubt.map_or(error, Error::OutcomeUnknown));
                 }
                 Attempt::Final(error) => return Err(error),

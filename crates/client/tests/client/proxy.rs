@@ -73,6 +73,35 @@ async fn retried_write_is_unknown_at_the_deadline() {
 }
 
 #[tokio::test]
+async fn rejected_retry_leaves_the_outcome_unknown() {
+    let environment = environment();
+    let (proxy, node) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
+    for (rejection, expected) in [
+        (Code::PermissionDenied, Code::OutcomeUnknown),
+        (Code::UnknownHost, Code::OutcomeUnknown),
+        (Code::DiskDamaged, Code::OutcomeUnknown),
+        // The log recorded this failure, so it is the outcome of both attempts.
+        (Code::ApplicationTrapped, Code::ApplicationTrapped),
+    ] {
+        let (admin, request) = (
+            admin_of(&environment, &[&proxy.address(), &node.address()]),
+            in_session(),
+        );
+        let error = drive(&environment, admin.http().send(&request), async {
+            respond_after_probe(&proxy, "504 X").await;
+            node.next_request().await.respond("200 OK", r#"{"ok":true}"#).await;
+            let status = rejection.http_status();
+            let problem = format!(r#"{{"status":{status},"code":"{rejection}"}}"#);
+            node.next_request()
+                .await
+                .respond(&format!("{status} X"), &problem)
+                .await;
+        });
+        assert_eq!(error.await.unwrap_err().code(), expected, "{rejection}");
+    }
+}
+
+#[tokio::test]
 async fn failed_health_check_is_not_a_proxy_error() {
     let environment = environment();
     let node = FakeHttp::start(&environment).await;

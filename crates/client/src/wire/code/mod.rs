@@ -256,6 +256,21 @@ impl Code {
         self.retry() == Retry::SameClaim || self == Code::SessionExpired
     }
 
+    /// Returns whether the rejection depends on the node that was reached or on the current credentials. If a retry is
+    /// rejected in this way, an earlier attempt may still have taken effect.
+    pub(crate) fn can_differ_between_attempts(self) -> bool {
+        matches!(
+            self,
+            Code::Unauthenticated
+                | Code::PermissionDenied
+                | Code::ForeignSite
+                | Code::UnknownHost
+                | Code::WrongCluster
+                | Code::VersionUnsupported
+                | Code::DiskDamaged
+        )
+    }
+
     /// Returns the code with this name, or [`Code::Unrecognised`].
     #[must_use]
     pub fn from_name_or_unrecognised(name: &str) -> Code {
