@@ -28,6 +28,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self, count: usize) -> Result<&'a [u8], FrameError> {
         match self.frame.body.get(self.at..).and_then(|rest| rest.get(..count)) {
             Some(bytes) => {
@@ -38,6 +39,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     pub(super) fn varint(&mut self) -> Result<u64, FrameError> {
         // Most integers fit in one byte.
         if let Some(&byte @ ..0x80) = self.frame.body.get(self.at) {
@@ -71,6 +73,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn slice(&mut self) -> Result<&'a [u8], FrameError> {
         let count = self.varint()?;
         match usize::try_from(count) {
