@@ -27,7 +27,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of requests that wait for a download. Further requests fail with `unavailable`.
 const WAITING_MAX: usize = 1024;
 
-/// A request that waits for the next download. It is told whether the download succeeded.
+/// A request that waits for the next download. The value is whether the download succeeded.
 type Waiter = oneshot::Sender<bool>;
 
 /// The handle of the download task. Dropping it stops the task.

@@ -18,7 +18,7 @@ pub(super) fn of_node(api: &Api, own: &Status) -> Vec<NodeProblem> {
     notices
 }
 
-/// Returns the blockers of the running membership and TLS changes. The other kinds have findings of their own.
+/// Returns the blockers of the running membership and TLS changes. Other kinds have separate findings.
 fn waiting_changes(api: &Api, catalog: &Catalog) -> Vec<NodeProblem> {
     let members = catalog.members_change().map(|(id, ..)| id);
     let running = members.into_iter().chain(catalog.security_change().map(|(id, ..)| id));

@@ -53,7 +53,7 @@ pub struct Config {
     /// The `HOST:PORT` that is advertised to Kafka clients, or empty if the node does not serve them.
     pub kafka_address: String,
     /// The peer addresses of other nodes, and possibly of this one. A node without data joins their cluster, and a node
-    /// that cannot reach a majority uses them for discovery. If there are none, a node without data founds a cluster.
+    /// that cannot reach a majority uses them for discovery. If it is empty, a node without data founds a cluster.
     pub join: Vec<String>,
     /// Whether `join` lists the founders, which found a cluster if all of them are empty.
     pub bootstrap: bool,

@@ -135,7 +135,7 @@ mod tests {
         let mut levels = Levels::default();
         let mut wait =
             |registered, reported, now| check(&mut levels, 1, registered, reported, Duration::from_secs(now)).1;
-        assert_eq!(wait(1, 1, 0), "", "the level has a blocker of its own");
+        assert_eq!(wait(1, 1, 0), "", "the level has a separate blocker");
         assert!(wait(2, 1, 0).ends_with("waiting for a"));
         assert!(wait(2, 2, 0).ends_with(" 600 s"));
         assert!(wait(2, 2, 45).ends_with(" 555 s"));
