@@ -207,7 +207,7 @@ groups:
         expr: increase(seachange_backup_gaps_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} purged entries before they were backed up"
+          summary: "node {{ $labels.instance }} found a gap in the backup"
           runbook: "docs/runbooks/failing-backup.md#gaps"
 
       - alert: SeachangeFilesRunOut

@@ -52,7 +52,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "node a:1 purged entries before they were backed up"
+              summary: "node a:1 found a gap in the backup"
               runbook: "docs/runbooks/failing-backup.md#gaps"
 
   - name: one node is isolated from a healthy cluster

@@ -20,6 +20,12 @@ pub trait ObjectStore: Send + Sync {
     /// Starts to read an object.
     fn download<'a>(&'a self, key: &'a str) -> Operation<'a, Box<dyn Download>>;
 
+    /// Returns whether an object is encrypted with the key that new objects get. It is `false` after a key rotation, and
+    /// for an object from before encryption was enabled.
+    fn has_current_key<'a>(&'a self, _key: &'a str) -> Operation<'a, bool> {
+        Box::pin(async { Ok(true) })
+    }
+
     /// Returns the keys of all objects below `directory`, at any depth, in ascending order. With `after`, returns only
     /// greater keys. `directory` has no trailing `/`, and is empty for the root. A missing directory has no objects.
     fn list<'a>(&'a self, directory: &'a str, after: Option<&'a str>) -> Operation<'a, Vec<String>>;

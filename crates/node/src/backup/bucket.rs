@@ -149,6 +149,16 @@ impl Bucket {
         Manifest::unsealed(&key, &self.get(&key).await?)
     }
 
+    /// Fails if an object is missing or cannot be decrypted. Reads only its start.
+    pub(super) async fn require_readable(&self, key: &str) -> Result<(), Error> {
+        self.run(key, REQUEST_TIMEOUT, self.store.download(key)).await.map(drop)
+    }
+
+    /// Returns whether an object is encrypted with the key that new objects get.
+    pub(super) async fn has_current_key(&self, key: &str) -> Result<bool, Error> {
+        self.run(key, REQUEST_TIMEOUT, self.store.has_current_key(key)).await
+    }
+
     async fn get(&self, key: &str) -> Result<Vec<u8>, Error> {
         let mut bytes = Vec::new();
         let append = |chunk: Vec<u8>| {

@@ -151,6 +151,15 @@ pub struct SnapshotName {
 impl SnapshotName {
     pub(super) const DIRECTORY: &str = "snapshots";
 
+    /// Returns a name that sorts after `previous` if both name the same state, so that restores choose the later upload.
+    pub(super) fn superseding(self, previous: SnapshotName) -> SnapshotName {
+        if (self.index, self.term, self.time) != (previous.index, previous.term, previous.time) {
+            return self;
+        }
+        let upload = previous.upload.saturating_add(1 + self.upload % (1 << 32));
+        SnapshotName { upload, ..self }
+    }
+
     pub(super) fn key(&self, history: History) -> String {
         format!("{}/{self}", history.directory(Self::DIRECTORY))
     }
@@ -198,6 +207,13 @@ record!(SegmentName {
 });
 
 impl SegmentName {
+    /// Returns the first segment of each upload in a manifest. If the key changed during an upload, that segment has the
+    /// older key.
+    pub(super) fn first_of_each_upload(segments: &[SegmentName]) -> Vec<&SegmentName> {
+        let mut seen = std::collections::BTreeSet::new();
+        segments.iter().filter(|segment| seen.insert(segment.upload)).collect()
+    }
+
     pub const DIRECTORY: &str = "segments";
 
     pub fn key(&self, history: History) -> String {

@@ -87,7 +87,7 @@ impl Observed {
             ),
             (
                 "seachange_backup_gaps_total",
-                "Times that entries were purged before this node could upload them.",
+                "Times that entries were purged before this node could upload them, or that it found objects missing or unreadable.",
                 status.map(|it| it.gaps),
             ),
         ] {

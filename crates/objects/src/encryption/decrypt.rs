@@ -52,6 +52,25 @@ pub(super) async fn open(
     }))
 }
 
+/// Returns whether the first identity in the key file decrypts an object. Without a key file, returns whether the object
+/// is unencrypted.
+pub(super) async fn has_current_key(
+    mut download: Box<dyn Download>,
+    key_file: Option<Arc<KeyFile>>,
+) -> Result<bool, ObjectError> {
+    let mut start = read_at_least(&mut *download, HEADER_BYTES_MAX).await?;
+    start.truncate(HEADER_BYTES_MAX);
+    let Some(key_file) = key_file else {
+        return Ok(!start.starts_with(MAGIC));
+    };
+    blocking(move || {
+        let keys = key_file.read()?;
+        let decryptor = Decryptor::new_buffered(Cursor::new(start));
+        Ok(decryptor.and_then(|it| it.decrypt(keys.identities().take(1))).is_ok())
+    })
+    .await
+}
+
 /// Returns fewer than `bytes` only at the end of the object.
 async fn read_at_least(download: &mut dyn Download, bytes: usize) -> Result<Vec<u8>, ObjectError> {
     let mut collected = Vec::new();

@@ -58,6 +58,10 @@ impl ObjectStore for Encrypted {
         Box::pin(async move { decrypt::open(self.store.download(key).await?, self.key_file.clone()).await })
     }
 
+    fn has_current_key<'a>(&'a self, key: &'a str) -> Operation<'a, bool> {
+        Box::pin(async move { decrypt::has_current_key(self.store.download(key).await?, self.key_file.clone()).await })
+    }
+
     fn list<'a>(&'a self, directory: &'a str, after: Option<&'a str>) -> Operation<'a, Vec<String>> {
         self.store.list(directory, after)
     }

@@ -50,6 +50,8 @@ async fn rotation_keeps_old_objects_readable() {
     store.put("new", vec![2]).await.unwrap();
     for (key, byte) in [("plain", 0), ("old", 1), ("new", 2)] {
         assert_eq!(read(&*store, key).await, Ok(vec![byte]));
+        assert_eq!(store.has_current_key(key).await, Ok(key == "new"));
+        assert_eq!(unencrypted.has_current_key(key).await, Ok(key == "plain"));
     }
 
     assert_eq!(read(&*unencrypted, "new").await, Err(ObjectError::NoMatchingKey));

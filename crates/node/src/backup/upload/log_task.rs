@@ -131,10 +131,15 @@ impl LogTask {
         } = &self.uploader;
         let newest = bucket.snapshots(history).await?.pop();
         // If the known snapshot has disappeared, the objects were deleted, and nothing that was known still holds.
-        let known = known.filter(|known| known.snapshot <= newest && !progress.lock().has_conflict);
+        let is_deleted = known.is_some_and(|known| known.snapshot > newest);
+        let known = known.filter(|_| !is_deleted && !progress.lock().has_conflict);
         let tail = known.and_then(|known| known.tail);
         let from = tail.max(newest.map(|snapshot| snapshot.index).filter(|_| tail.is_none()));
         let pages = bucket.pages(history, from.unwrap_or_default()).await?;
+        if is_deleted {
+            warn!("the newest snapshot was deleted from the destination: the backup has a gap");
+            progress.record_gap(watch.now());
+        }
         let mut state = progress.lock();
         // The snapshot task may have updated the coverage in the meantime.
         let mut coverage = known.and(state.coverage).unwrap_or(Coverage::empty(history));
@@ -171,9 +176,9 @@ impl LogTask {
                 Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     warn!(%error, "the end of the backup is unreadable: the backup continues from a new snapshot");
-                    self.uploader
-                        .progress
-                        .update(coverage.history, Coverage::require_snapshot);
+                    let Uploader { progress, watch, .. } = &self.uploader;
+                    progress.update(coverage.history, Coverage::require_snapshot);
+                    progress.record_gap(watch.now());
                     log.term_at(index).is_none_or(|ours| ours == term)
                 }
             }
@@ -205,8 +210,7 @@ impl LogTask {
                 let start = log.term_at(before).map_or(summary.applied, |_| before);
                 if let Some(tail) = coverage.tail {
                     warn!(after = %tail, before = %start, "entries were purged before they were uploaded: the backup has a gap");
-                    let mut state = progress.lock();
-                    (state.gaps, state.gap_at) = (state.gaps + 1, Some(watch.now()));
+                    progress.record_gap(watch.now());
                 }
                 progress.update(history, |coverage| coverage.restart_after(start));
                 continue;

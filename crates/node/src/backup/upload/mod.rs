@@ -2,6 +2,7 @@
 
 mod coverage;
 mod hold_task;
+mod integrity_task;
 mod log_task;
 mod progress;
 mod retention;
@@ -60,6 +61,7 @@ impl Uploader {
         environment.spawn("backup hold", self.until_stopped(hold_task::run(self.clone())));
         environment.spawn("backup log", self.until_stopped(log_task::run(self.clone())));
         environment.spawn("backup snapshots", self.until_stopped(snapshot_task::run(self.clone())));
+        environment.spawn("backup check", self.until_stopped(integrity_task::run(self.clone())));
         environment.spawn("backup retention", self.until_stopped(retention::run(self.clone())));
     }
 

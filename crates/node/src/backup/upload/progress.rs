@@ -31,9 +31,9 @@ pub(super) struct State {
     pub has_conflict: bool,
     /// The last time at which every applied entry was restorable, unless that was before the node started.
     pub complete_at: Option<Instant>,
-    /// The last time at which this node left out entries.
-    pub gap_at: Option<Instant>,
-    pub gaps: u64,
+    /// The last time at which this node left out entries, or found that objects were lost.
+    gap_at: Option<Instant>,
+    gaps: u64,
     pub uploaded_bytes: u64,
     failures: u64,
     /// The last error of each task that is failing.
@@ -73,6 +73,11 @@ impl BackupProgress {
         if let Some(coverage) = self.lock().coverage.as_mut().filter(|it| it.history == history) {
             update(coverage);
         }
+    }
+
+    pub(super) fn record_gap(&self, now: Instant) {
+        let mut state = self.lock();
+        (state.gaps, state.gap_at) = (state.gaps + 1, Some(now));
     }
 
     /// Records the result of an attempt to perform `task`, and logs the first failure and the next success.
@@ -123,6 +128,12 @@ impl BackupProgress {
         };
         while is_pending() && environment.clock.now() < deadline {
             environment.sleep(FLUSH_POLL_INTERVAL).await;
+        }
+        let state = self.lock();
+        let restorable = state.coverage.and_then(|coverage| Some(coverage.restorable?.0));
+        if state.is_uploader && restorable < Some(applied) {
+            let restorable = restorable.unwrap_or_default();
+            warn!(%restorable, %applied, "this node stops before it has uploaded all its entries to the backup");
         }
     }
 }

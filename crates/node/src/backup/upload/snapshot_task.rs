@@ -1,6 +1,6 @@
 //! Uploads a snapshot at the start, after a gap, periodically, and when the log since the last one is as large as it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -81,6 +81,7 @@ impl Uploader {
             time: summary.time,
             upload: self.watch.environment.chance.next_u64(),
         };
+        let name = previous.map_or(name, |previous| name.superseding(previous));
         let path = self.maintenance.snapshot_store().directory().path(header.index);
         let mut unshared_bytes = self.upload_file(&name.key(history), path, None).await?;
         let mut manifest = Manifest::default();
@@ -114,8 +115,8 @@ impl Uploader {
         Ok(unshared_bytes)
     }
 
-    /// Returns the segments of the newest manifest that still exist. Retention may delete any other segment at any
-    /// time, so its existence alone is no reason to refer to it.
+    /// Returns the segments of the newest manifest that still exist, and are encrypted with the current key. Retention
+    /// may delete any other segment at any time, so its existence alone is no reason to refer to it.
     async fn reusable_segments(&self, history: History, newest: Option<SnapshotName>) -> Result<Reusable, Error> {
         let Some(newest) = newest else {
             return Ok(Reusable::new());
@@ -128,6 +129,15 @@ impl Uploader {
         let mut existing = self.bucket.segments(history).await?;
         existing.sort_unstable();
         segments.retain(|segment| existing.binary_search(segment).is_ok());
+        let mut outdated = BTreeSet::new();
+        for segment in SegmentName::first_of_each_upload(&segments) {
+            match self.bucket.has_current_key(&segment.key(history)).await {
+                Ok(true) => {}
+                Err(error) if error.is_transient() => return Err(error),
+                Ok(false) | Err(_) => outdated.extend([segment.upload]),
+            }
+        }
+        segments.retain(|segment| !outdated.contains(&segment.upload));
         let entry = |segment: SegmentName| ((segment.stream.clone(), segment.base, segment.digest), segment);
         Ok(segments.into_iter().map(entry).collect())
     }

@@ -44,7 +44,7 @@ pub enum Command {
     List(list::Arguments),
     /// Read a whole backup, and check its checksums and digests
     Verify(verify::Arguments),
-    /// Create a key that encrypts continuous backups
+    /// Create a key that encrypts continuous backups, in the post-quantum format of age 1.3
     #[command(after_help = "Example:\n  seachange backup key --out ./backup.key")]
     Key {
         /// New file for the key [default: standard output]
