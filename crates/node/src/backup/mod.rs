@@ -21,5 +21,5 @@ pub use inventory::{Inventory, Span};
 pub use names::{Epoch, History, PageName, SnapshotName};
 pub use objects::Page;
 pub use page_reader::PageReader;
-pub use pause::MARKER_FILE as PAUSE_FILE;
+pub use pause::{MARKER_FILE as PAUSE_FILE, begin as begin_pause};
 pub use upload::Options;

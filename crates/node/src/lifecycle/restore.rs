@@ -110,7 +110,7 @@ pub async fn restore(
 ) -> Result<Restored, RestoreError> {
     let disk = &*environment.disk;
     let is_content = |entry: &environment::Entry| {
-        ![RESTORE_STAGING, "lost+found"]
+        ![RESTORE_STAGING, "lost+found", "lock", crate::backup::PAUSE_FILE]
             .iter()
             .any(|it| entry.path.ends_with(it))
     };

@@ -180,6 +180,9 @@ async fn restored_cluster_is_paused_until_resumed() {
         assert!(!has_rung(&line));
         node.stop();
     }
+    let [from, copy] = ["restored", "copy"].map(|name| backup.path(name));
+    let copied = run(Command::new(program()).args(["restore", "--from", &from, "--data", &copy]));
+    assert!(Path::new(&copy).join("paused").exists(), "{copied:?}");
     let (_node, line) = backup.serve("restored");
     assert_eq!(line.json(&["resume"])["was_paused"], true);
     until(&backup.environment, "the restored timer", || has_rung(&line)).await;
@@ -323,4 +326,52 @@ async fn directory_backup_is_listed_verified_and_replayed() {
             .code,
         2
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_objects_are_reported_and_replaced() {
+    let mut backup = Backup::in_directory();
+    let key = backup.path("key");
+    std::fs::write(&key, objects::generate_key()).unwrap();
+    backup.access = vec!["--backup-key-file".to_owned(), key.clone()];
+    let (node, line) = backup.serve("data");
+    open_accounts(&line);
+    backup.catch_up(&line).await;
+    node.stop();
+
+    let delete_snapshots = || {
+        let mut files = backup.objects("snapshots");
+        files.retain(|path| !path.to_string_lossy().ends_with(".done"));
+        files.iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    };
+    let delete_segments = || {
+        let streams = backup.objects("segments");
+        streams.iter().for_each(|path| std::fs::remove_dir_all(path).unwrap());
+    };
+    let replace_key = || std::fs::write(&key, objects::generate_key()).unwrap();
+    let losses: [&(dyn Fn() + Sync); 3] = [&delete_snapshots, &delete_segments, &replace_key];
+    for (round, lose) in losses.into_iter().enumerate() {
+        lose();
+        let (node, line) = backup.serve("data");
+        let has_gap = || line.run(&["status"]).out.contains("has a gap");
+        until(&backup.environment, "the finding", has_gap).await;
+        transfer(&line, 1);
+        backup.catch_up(&line).await;
+        node.stop();
+        backup.restore(&format!("restored-{round}"), &[]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_of_a_waiting_node_is_restored_into() {
+    let backup = Backup::in_directory();
+    let (node, line) = backup.serve("data");
+    backup.catch_up(&line).await;
+    node.stop();
+    let data = backup.path("waited");
+    std::fs::create_dir(&data).unwrap();
+    let lock = backup.environment.disk.lock(&Path::new(&data).join("lock")).unwrap();
+    assert_eq!(backup.read(&["restore", "--data", &data]).code, 1);
+    drop(lock);
+    backup.restore("waited", &[]);
 }

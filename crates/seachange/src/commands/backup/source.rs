@@ -54,7 +54,11 @@ pub fn explain(error: Error) -> CliError {
         Error::Replay(_) => "replay_stopped",
         Error::Object { .. } | Error::Conflict(_) | Error::Storage(_) => "unreadable",
     };
-    CliError::failed(format!("cannot read the backup: {error}"), "").with_code(code)
+    let remedy = match &error {
+        Error::Target(_) => "`seachange backup list` shows the times of the restorable entries.",
+        _ => "",
+    };
+    CliError::failed(format!("cannot read the backup: {error}"), remedy).with_code(code)
 }
 
 impl BucketFlags {

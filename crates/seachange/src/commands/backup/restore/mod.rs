@@ -98,6 +98,11 @@ impl Arguments {
             output::progress(format!("warning: {warning}"));
         }
         let staging = staging.map_or_else(stage, Ok)?;
+        if self.from.join(node::backup::PAUSE_FILE).exists() {
+            let paused = node::backup::begin_pause(&*environment.disk, &self.data);
+            paused.context("cannot pause the restored cluster")?;
+            output::progress("The source is paused, so the new cluster also waits for `seachange resume`.");
+        }
         let restored = node::restore(&environment, backend, &from, &self.data, options).await;
         let restored = restored.map_err(failed)?;
         drop(staging);

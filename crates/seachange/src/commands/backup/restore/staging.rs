@@ -4,9 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use environment::Disk;
+use environment::{Disk, FileLock};
 
 use crate::cli::exit::CliError;
+
+/// The only file that a node leaves behind if it neither joined nor founded a cluster.
+const LOCK_FILE: &str = "lock";
 
 /// A directory for temporary files, inside the new data directory. It is removed on drop.
 ///
@@ -15,16 +18,24 @@ pub struct Staging {
     path: PathBuf,
     /// The data directory, if it did not exist before.
     created: Option<PathBuf>,
+    /// The lock on a data directory in which an empty node has run.
+    _lock: Option<Box<dyn FileLock>>,
 }
 
 impl Staging {
     /// Creates the directory, and `data` if necessary.
     ///
     /// # Errors
-    /// `data` is not empty, is inside the source `from`, or cannot be written.
+    /// `data` is not empty, is in use, is inside the source `from`, or cannot be written.
     pub fn create(disk: &dyn Disk, from: &Path, data: &Path) -> anyhow::Result<Staging> {
         Staging::require_empty(data)?;
+        let lock = Some(data.join(LOCK_FILE)).filter(|path| path.exists());
+        let lock = lock.map(|path| disk.lock(&path)).transpose().map_err(|error| {
+            let what = format!("cannot restore: {} cannot be locked: {error}", data.display());
+            CliError::failed(what, "Stop the node that uses this directory.")
+        })?;
         let staging = Staging {
+            _lock: lock,
             path: data.join(node::RESTORE_STAGING),
             created: (!data.exists()).then(|| data.to_owned()),
         };
@@ -39,8 +50,8 @@ impl Staging {
 
     /// Checks that `data` is new or empty, without writing anything.
     pub fn require_empty(data: &Path) -> Result<(), CliError> {
-        // The root of a new file system has this directory.
-        let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found";
+        // The root of a new file system has `lost+found`.
+        let is_content = |entry: fs::DirEntry| entry.file_name() != "lost+found" && entry.file_name() != LOCK_FILE;
         if fs::read_dir(data).is_ok_and(|entries| entries.flatten().any(is_content)) {
             return Err(refused(data, "is not empty"));
         }
