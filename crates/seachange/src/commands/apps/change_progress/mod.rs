@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{ChangeRecord, RehearsalRecord, Stage, VerifiedRecord};
+use client::wire::{ChangeRecord, HealthCode, RehearsalRecord, Stage, VerifiedRecord};
 use environment::{Environment, Instant, TimedOut, timeout};
 
 use crate::cli::connection::{explain, reason};
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output::{self, Panel};
 use crate::cli::style::paint_error;
+use crate::commands::cluster::health;
 
 /// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
 const BLOCKER_DELAY: Duration = Duration::from_secs(1);
@@ -117,6 +118,7 @@ impl Watch {
         done: impl Fn(&ChangeRecord) -> bool,
     ) -> anyhow::Result<ChangeRecord> {
         let mut records = admin.watch_change(change);
+        let mut may_explain_pause = self.output_mode == OutputMode::Lines;
         loop {
             let next = match timeout(&self.environment, BLOCKER_DELAY, records.next()).await {
                 Ok(next) => next.map_err(|error| self.stopped(change, error))?,
@@ -125,6 +127,9 @@ impl Watch {
                     let now = now.map_err(|error| self.stopped(change, error))?;
                     if let Some(stuck) = stuck(&now).filter(|_| self.give_up_when_stuck) {
                         return Err(stuck.into());
+                    }
+                    if now.blockers.is_empty() && std::mem::take(&mut may_explain_pause) {
+                        self.explain_pause(admin).await?;
                     }
                     if self.panel.is_visible() {
                         self.draw(&now);
@@ -151,6 +156,17 @@ impl Watch {
         let what = format!("the node stopped reporting the progress of change {change}");
         let remedy = format!("To resume watching, run: seachange change watch {change}");
         Err(CliError::failed(what, remedy).into())
+    }
+
+    /// Reports the pause of a restored cluster, which stops changes without being one of their blockers.
+    async fn explain_pause(&self, admin: &Admin) -> anyhow::Result<()> {
+        let causes = health::countdowns(admin, HealthCode::ClusterPaused);
+        match timeout(&self.environment, BLOCKER_DELAY, causes).await {
+            Ok(causes) if !causes.is_empty() => self
+                .panel
+                .above("waiting for `seachange resume`: the cluster is paused"),
+            Ok(_) | Err(TimedOut) => Ok(()),
+        }
     }
 
     fn stopped(&self, change: u64, error: client::Error) -> CliError {
