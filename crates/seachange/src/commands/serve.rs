@@ -63,7 +63,7 @@ impl Arguments {
         start_log(&config.log, config.log_json, &environment)?;
         explain_leave(&config);
         raise_files_max();
-        if !settings.options.founding.reuse_removed && purge_if_removed(&config, &environment)? == DataState::Deleted {
+        if !settings.options.founding.reuse_removed && is_removed(&config, &environment)? {
             return Ok(());
         }
         // The handlers are installed before the node starts, so that an early signal is not missed.
@@ -157,6 +157,25 @@ impl Arguments {
     }
 }
 
+/// Returns whether the node has recorded its removal. It must not rely on the members to repeat that, because they reject
+/// its connections once its certificate is revoked.
+fn is_removed(config: &Config, environment: &Environment) -> anyhow::Result<bool> {
+    if purge_if_removed(config, environment)? == DataState::Deleted {
+        return Ok(true);
+    }
+    let data = config.data.display();
+    let is_marked = departed::is_marked(&*environment.disk, &config.data);
+    let is_marked = is_marked.with_context(|| format!("cannot inspect {data}"))?;
+    if is_marked {
+        let reason = format!(
+            "the node in {data} was removed from the cluster; to join as a new member, start it with an empty directory \
+             or with --reuse-removed"
+        );
+        tracing::info!(reason, "this node is no longer a member: exiting");
+    }
+    Ok(is_marked)
+}
+
 /// Checks whether the data directory belongs to a removed node, and deletes the data if its retention period has
 /// passed.
 fn purge_if_removed(config: &Config, environment: &Environment) -> anyhow::Result<DataState> {
@@ -173,23 +192,13 @@ fn purge_if_removed(config: &Config, environment: &Environment) -> anyhow::Resul
     Ok(found)
 }
 
-/// Handles this node's permanent removal. If a retention period is configured, records the time of removal, and deletes
-/// the data at once if the period is zero.
+/// Records this node's permanent removal, and deletes the data at once if its retention period is zero.
 fn handle_removal(config: &Config, environment: &Environment, reason: &str) {
     tracing::info!(reason, "this node is no longer a member: exiting");
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
-    if let Some(retention) = config.keep_removed {
-        let recorded = departed::mark_removed(disk, &config.data, now_ms).map_err(anyhow::Error::from);
-        let recorded = recorded.and_then(|()| {
-            if retention.is_zero() {
-                purge_if_removed(config, environment).map(drop)
-            } else {
-                Ok(())
-            }
-        });
-        if let Err(error) = recorded {
-            tracing::warn!("this node's data must be deleted manually: {error:#}");
-        }
+    let recorded = departed::mark_removed(disk, &config.data, now_ms).map_err(anyhow::Error::from);
+    if let Err(error) = recorded.and_then(|()| purge_if_removed(config, environment)) {
+        tracing::warn!("this node's data must be deleted manually: {error:#}");
     }
 }
 

@@ -222,6 +222,11 @@ async fn member_removed_while_running_stays_out() {
     CommandLine::at(a.http.clone()).ok(&["members", "remove", "b", "--allow-degraded"]);
     assert!(b.until_exit().await.success());
     a.until_voters(&[1]).await;
+
+    // The node remembers its removal, even if no member can tell it again.
+    a.kill();
+    b.start(program(), &["--join", &join]);
+    assert!(b.until_exit().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

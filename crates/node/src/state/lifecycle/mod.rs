@@ -230,8 +230,8 @@ pub fn state_directory(data: &Path, generation: u64) -> PathBuf {
 /// Returns the exit message of a removed node.
 pub fn removal(reason: &str, data: &Path) -> String {
     format!(
-        "{reason}. Its data remains in {} until you delete it; to rejoin, start a node with an empty directory \
-             (--join)",
+        "{reason}. Its data remains in {} until you delete it or --keep-removed-hours ends; to rejoin, start a node \
+         with an empty directory (--join)",
         data.display()
     )
 }

@@ -87,6 +87,7 @@ impl Command {
                 let recovery = node::recover(&environment, backend, &data, last, entry).await;
                 let node::Recovery { index, level } =
                     recovery.map_err(|error| CliError::failed(format!("nothing was done: {error}"), ""))?;
+                crate::server::departed::clear_mark(&*environment.disk, &data)?;
                 if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
                     output::progress(warning);
                 }
