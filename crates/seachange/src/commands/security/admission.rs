@@ -1,6 +1,7 @@
 //! `seachange admission`: restricts joining to admitted node names.
 
-use client::wire::{AdmissionInfo, MemberCertificate};
+use client::Admin;
+use client::wire::{AdmissionInfo, CertificateRecord, MemberCertificate, TlsInfo};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
@@ -61,6 +62,13 @@ impl Command {
                 if info.members.is_empty() && !cluster.json {
                     output::progress("No member has reported a certificate. A node cannot join without TLS now.");
                 }
+                for name in members_that_cannot_rejoin(&admin).await {
+                    output::progress(format!(
+                        "warning: the certificate of {} does not contain that name, so the node cannot rejoin if it loses \
+                         its data. Give it a separate certificate (seachange cert create-node).",
+                        output::one_line(&name)
+                    ));
+                }
                 cluster.print(&changed, summary(&info))
             }
             Command::Open(cluster) => {
@@ -77,6 +85,28 @@ impl Command {
             }
         }
     }
+}
+
+/// Returns the members whose certificate lacks their exact name. Members that do not respond are omitted.
+async fn members_that_cannot_rejoin(admin: &Admin) -> Vec<String> {
+    #[derive(serde::Deserialize)]
+    struct Members {
+        members: Vec<Member>,
+    }
+    #[derive(serde::Deserialize)]
+    struct Member {
+        name: String,
+        tls: Option<TlsInfo>,
+    }
+    let list = admin.http().get_json::<Members>("/v1/tls/members").await;
+    let members = list.map(|list| list.members).unwrap_or_default().into_iter();
+    let unnamed = |member: Member| (!has_name(&member.tls?.certificate?, &member.name)).then_some(member.name);
+    members.filter_map(unnamed).collect()
+}
+
+fn has_name(certificate: &CertificateRecord, name: &str) -> bool {
+    let mut names = certificate.hosts.iter().chain([&certificate.name]);
+    names.any(|it| it.eq_ignore_ascii_case(name))
 }
 
 fn summary(info: &AdmissionInfo) -> String {
@@ -102,4 +132,22 @@ fn describe(info: &AdmissionInfo) -> String {
     let removed = info.removed.iter().map(|member| row(member, "removed"));
     let table = output::table(["name", "id", "state", "certificate"], members.chain(removed));
     format!("{}\n\n{table}", summary(info))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcard_does_not_name_a_member() {
+        let certificate = CertificateRecord {
+            name: "Nodes".to_owned(),
+            hosts: vec!["*.example".to_owned(), "b.example".to_owned()],
+            issuer: String::new(),
+            expires_ms: 0,
+            fingerprint: String::new(),
+        };
+        let named = ["nodes", "a.example", "b.example", "b"].map(|name| has_name(&certificate, name));
+        assert_eq!(named, [true, false, true, false]);
+    }
 }
