@@ -145,7 +145,13 @@ impl DataDirectory {
     /// Returns the last entry, ignoring the record of an interrupted recovery.
     fn last(&self) -> Result<(Index, Term), RecoveryError> {
         let last = interrupted_after(&self.log, self.identity.node)?.or_else(|| self.log.last());
-        last.ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))
+        last.ok_or_else(|| {
+            RecoveryError::Rejected(
+                "its log is empty, because the node never received an entry. Recover without it. If no node has a log, \
+                 empty all data directories, and then restore a backup or start the nodes to found a new cluster"
+                    .to_owned(),
+            )
+        })
     }
 
     /// Returns the membership as of the last entry, and the catalog updated with the member entries up to there. Raft

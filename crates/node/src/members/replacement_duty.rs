@@ -64,7 +64,8 @@ impl Duty for Members {
 
 impl Members {
     fn replacement_wait(&self, view: &LeaderView<'_>, new: NodeId) -> Option<String> {
-        let old = view.catalog().namesake(new)?;
+        // A learner that is older than the voter is an abandoned attempt to rejoin.
+        let old = view.catalog().namesake(new).filter(|old| *old < new)?;
         let when = match self.absent.countdowns(view.now, REPLACE_AFTER).get(&old) {
             None => format!("once node {old} has not responded for {} s", REPLACE_AFTER.as_secs()),
             Some(left) if left.is_zero() => format!("once node {new} is running and has caught up"),

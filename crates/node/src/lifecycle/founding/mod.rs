@@ -28,6 +28,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const REJECTIONS_MAX: u32 = 30;
 /// Time for which all founders must stay empty. Surviving members that are not founders call them in this time.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
+/// Minimum interval between similar warnings. A reason can contain the duration of a request, which always changes.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which a cluster without a leader is reported as having lost its quorum.
 const ELECTION_GRACE: Duration = Duration::from_secs(5);
 
@@ -114,16 +116,25 @@ impl From<Blocker> for Setback {
     }
 }
 
+fn differ_only_in_numbers(first: &str, second: &str) -> bool {
+    let is_text = |character: &char| !character.is_ascii_digit();
+    first.chars().filter(is_text).eq(second.chars().filter(is_text))
+}
+
 impl Newcomer<'_> {
     async fn run(mut self) -> Result<Outcome, StartError> {
-        let mut reported = String::new();
+        let (mut reported, mut reported_at) = (String::new(), self.environment.clock.now());
         loop {
             match self.round().await {
                 Ok(outcome) => return Ok(outcome),
                 Err(Setback::Fail(error)) => return Err(error),
                 Err(Setback::Wait(reason)) if reason == reported => {}
                 Err(Setback::Wait(reason)) => {
-                    warn!(reason, "this node is waiting to join or found a cluster");
+                    let now = self.environment.clock.now();
+                    if !differ_only_in_numbers(&reason, &reported) || now - reported_at >= WARNING_INTERVAL {
+                        warn!(reason, "this node is waiting to join or found a cluster");
+                        reported_at = now;
+                    }
                     if let Some(report_wait) = &self.config.report_wait {
                         report_wait(&reason);
                     }
