@@ -12,7 +12,7 @@ use jsonwebtoken::{Header, Validation};
 use serde_json::{Map, Value};
 
 use crate::Error;
-use crate::jwt_keys::{KeySource, RemoteKeys};
+use crate::jwt_keys::{Key, KeySource, RemoteKeys};
 
 /// The maximum time by which the provider's clock may be ahead.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
@@ -103,7 +103,10 @@ impl Jwts {
     /// Returns whether `token` claims to come from the configured issuer, but none of the current keys can verify it.
     #[must_use]
     pub fn lacks_key_for(&self, token: &str) -> bool {
-        let is_unknown = |head| !self.source.keys().iter().any(|key| key.matches(&head));
+        let keys = self.source.keys();
+        // Without a key id, only the signature shows whether the provider has changed its key.
+        let fits = |key: &Key, head: &Header| key.matches(head) && (head.kid.is_some() || key.signed(token, head));
+        let is_unknown = |head| !keys.iter().any(|key| fits(key, &head));
         decode_header(token).is_some_and(is_unknown) && claims_issuer(token, &self.rules.issuer)
     }
 

@@ -24,6 +24,13 @@ impl Key {
         let is_named = self.id.is_none() || head.kid.is_none() || self.id == head.kid;
         is_named && self.key.family() == head.alg.family()
     }
+
+    /// Returns whether the signature of `token` was made with this key.
+    pub fn signed(&self, token: &str, head: &Header) -> bool {
+        token.rsplit_once('.').is_some_and(|(message, signature)| {
+            jsonwebtoken::crypto::verify(signature, message.as_bytes(), &self.key, head.alg).unwrap_or(false)
+        })
+    }
 }
 
 pub(crate) enum KeySource {
@@ -41,6 +48,11 @@ pub struct RemoteKeys {
 }
 
 impl RemoteKeys {
+    /// Returns whether there is no key, so that no JWT can be verified.
+    pub fn is_empty(&self) -> bool {
+        self.keys.lock().is_empty()
+    }
+
     /// Replaces the keys with those in a downloaded JWK set.
     ///
     /// # Errors

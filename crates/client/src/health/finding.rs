@@ -76,7 +76,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         | C::FrequentElections => Warning,
         C::ChangeBlocked | C::TimersUncounted | C::TimersLate | C::TimersFailed | C::Unrecognised => Warning,
         C::PeerUnreachable | C::DiskSpaceLow | C::SlowFsync | C::SlowApply | C::SlowNetwork => Warning,
-        C::CertificateExpiring | C::CaExpiring | C::TokenExpiring => Warning,
+        C::CertificateExpiring | C::CaExpiring | C::TokenExpiring | C::JwtKeysMissing => Warning,
         C::HighLatency | C::LogTimeAhead | C::LevelFault => Info,
         C::ChangeWaiting | C::TlsQuietPeriod | C::LevelPending | C::MembershipPending => Info,
     }
@@ -142,6 +142,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::TokenExpiring => {
             "find it with `seachange token list`, then create a new one for its principal, or revoke it"
         }
+        C::JwtKeysMissing => "the node's log has the reason; if it is the leader, transfer the leadership",
         C::TlsQuietPeriod => "the minute starts again whenever such a client connects",
         C::LevelPending => "to keep a rollback possible, run `seachange level hold`",
         C::MembershipPending => "`seachange members list` shows the members",

@@ -189,7 +189,7 @@ pub(super) fn member_notices(observations: &Observations) -> Vec<HealthFinding> 
             let finding = HealthFinding::new(notice.code, &notice.cause);
             if matches!(
                 notice.code,
-                HealthCode::CertificateExpiring | HealthCode::TlsQuietPeriod
+                HealthCode::CertificateExpiring | HealthCode::JwtKeysMissing | HealthCode::TlsQuietPeriod
             ) {
                 findings.push(finding.on_node(member.node, &member.name));
             } else if !findings.contains(&finding) {

@@ -335,8 +335,11 @@ async fn downloaded_keys_replace_earlier_ones() {
         assert!(remote.replace(unusable.as_bytes()).is_err());
     }
     assert!(jwts.read(&token).is_ok() && !jwts.lacks_key_for(&token));
+    let key = EncodingKey::from_ec_pem(first.key.serialize_pem().as_bytes()).unwrap();
+    let without_key_id = encode(&Header::new(Algorithm::ES256), &claims(), &key).unwrap();
+    assert!(!jwts.lacks_key_for(&without_key_id));
     remote.replace(second.jwk().to_string().as_bytes()).unwrap();
-    assert!(jwts.read(&token).is_err());
+    assert!(jwts.read(&token).is_err() && jwts.lacks_key_for(&without_key_id));
     // The provider withdraws its last key.
     remote.replace(first.jwk().to_string().as_bytes()).unwrap();
     assert!(remote.replace(br#"{"keys":[]}"#).is_err());

@@ -2,6 +2,7 @@
 //! key.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::wire::Code;
@@ -31,17 +32,32 @@ const WAITING_MAX: usize = 1024;
 type Waiter = oneshot::Sender<bool>;
 
 /// The handle of the download task. Dropping it stops the task.
-pub(super) struct KeyFetcher(mpsc::Sender<Waiter>);
+pub(super) struct KeyFetcher {
+    waiters: mpsc::Sender<Waiter>,
+    /// Whether the last download failed, and left the node without any key.
+    lacks_keys: Arc<AtomicBool>,
+}
 
 impl KeyFetcher {
     pub fn start(keys: Arc<RemoteKeys>) -> KeyFetcher {
         let (sender, waiters) = mpsc::channel(WAITING_MAX);
-        keys.environment.spawn("jwks", run(keys.clone(), waiters));
-        KeyFetcher(sender)
+        let lacks_keys = Arc::<AtomicBool>::default();
+        keys.environment
+            .spawn("jwks", run(keys.clone(), waiters, lacks_keys.clone()));
+        KeyFetcher {
+            waiters: sender,
+            lacks_keys,
+        }
     }
 }
 
 impl Authenticator {
+    /// Returns whether this node rejects every JWT because it could not download any key.
+    pub fn lacks_jwt_keys(&self) -> bool {
+        let fetcher = self.key_fetcher.as_ref();
+        fetcher.is_some_and(|fetcher| fetcher.lacks_keys.load(Ordering::Relaxed))
+    }
+
     /// Waits for the provider's current keys if `token` is one of its JWTs, and is signed with an unknown key.
     ///
     /// # Errors
@@ -54,7 +70,7 @@ impl Authenticator {
             return Ok(());
         }
         let (waiter, downloaded) = oneshot::channel();
-        if fetcher.0.try_send(waiter).is_ok() && downloaded.await == Ok(true) {
+        if fetcher.waiters.try_send(waiter).is_ok() && downloaded.await == Ok(true) {
             return Ok(());
         }
         Err(ApiError::new(
@@ -65,11 +81,12 @@ impl Authenticator {
     }
 }
 
-async fn run(keys: Arc<RemoteKeys>, mut waiters: mpsc::Receiver<Waiter>) {
+async fn run(keys: Arc<RemoteKeys>, mut waiters: mpsc::Receiver<Waiter>, lacks_keys: Arc<AtomicBool>) {
     let (environment, warnings) = (&keys.environment, Rarely::every(WARNING_INTERVAL));
     let mut first = None;
     loop {
         let result = download(&keys).await;
+        lacks_keys.store(keys.is_empty(), Ordering::Relaxed);
         if let Err(reason) = &result
             && warnings.happened(environment.clock.now()).is_some()
         {

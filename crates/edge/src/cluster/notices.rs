@@ -15,6 +15,13 @@ pub(super) fn of_node(api: &Api, own: &Status) -> Vec<NodeProblem> {
         notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));
     }
     notices.extend(quiet_period(api, &catalog, &own.name));
+    if api.authenticator.lacks_jwt_keys() {
+        let cause = format!(
+            "node {} accepts no JWTs, because it cannot download the identity provider's keys",
+            own.name
+        );
+        notices.push(NodeProblem::new(HealthCode::JwtKeysMissing, cause));
+    }
     notices
 }
 

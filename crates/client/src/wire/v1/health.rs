@@ -147,7 +147,7 @@ pub enum HealthCode {
     BackupLagging,
     /// A request to the backup's destination failed, but the backup is still recent.
     BackupRetrying,
-    /// Entries were purged before they could be uploaded, so they cannot be the target of a restore.
+    /// Some entries cannot be the target of a restore, because they were purged before their upload or objects were lost.
     BackupGap,
     /// A node's certificate is near the end of its lifetime, or has expired.
     CertificateExpiring,
@@ -155,6 +155,8 @@ pub enum HealthCode {
     CaExpiring,
     /// A token is near the end of its lifetime, and its principal has no token that lasts longer.
     TokenExpiring,
+    /// A node has none of the identity provider's keys, so it accepts no JWTs.
+    JwtKeysMissing,
     /// A membership or TLS change is waiting.
     ChangeWaiting,
     /// A TLS change is waiting until a node has seen no incompatible client for a minute.

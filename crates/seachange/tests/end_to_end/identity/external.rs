@@ -117,6 +117,25 @@ async fn jwt_keys_are_downloaded_when_needed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_without_jwt_keys_is_reported() {
+    let certificates = Certificates::new();
+    let provider = Service::start(&certificates).await;
+    let (url, ca) = (provider.url("/keys"), provider.own.text("ca.crt"));
+    let flags = [
+        ["--jwt-keys", &url],
+        ["--jwt-keys-ca", &ca],
+        ["--jwt-issuer", "https://id.example"],
+        ["--jwt-audience", "seachange"],
+    ];
+    let (starting, nothing) = (certificates.cluster(1, flags.as_flattened()), json!({}));
+    let (cluster, _) = tokio::join!(starting, provider.respond(500, &nothing));
+    let cli = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    let is_reported = || cli.ok(&["status"]).contains("accepts no JWTs");
+    crate::backup::until(&real::environment(), "the finding", is_reported).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn traces_reach_only_a_trusted_collector() {
     let certificates = Certificates::new();
     let collector = Service::start(&certificates).await;
