@@ -8,7 +8,7 @@ use client::HttpRequest;
 use client::wire::Health;
 use environment::{Environment, real};
 use futures::FutureExt;
-use seachange::cli::connection::{admin_at, health_of};
+use seachange::cli::connection::{admin_at, health_of, status_of};
 
 use crate::binary::{CommandLine, program, run};
 use crate::releases::{V0_1_0, V0_2_0};
@@ -194,8 +194,8 @@ async fn removed_member_directory_is_reused() {
     let flags = ["--join", &join, "--reuse-removed", "--learner"];
     let [a, b] = &mut nodes;
     let line = CommandLine::at(a.http.clone());
-    let admin = admin_at(std::slice::from_ref(&b.http), &real::environment()).unwrap();
-    let id = async || Some(admin.status().await.ok()?.node);
+    let address = b.http.clone();
+    let id = async || Some(status_of(&address, &real::environment()).await?.node);
     a.start(program(), &[]);
     b.start(program(), &flags);
     b.until_ready().await;
