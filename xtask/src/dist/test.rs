@@ -150,8 +150,21 @@ fn install(release: &Release, directory: &Path) -> anyhow::Result<Command> {
     let mut install = cargo(directory);
     install.args(["install", "--debug", "--config"]).arg(profiles);
     install.arg("--root").arg(directory);
-    install.arg("--target-dir").arg(release.intermediate("install"));
+    let target = release.intermediate("install");
+    forget_own_crates(&target)?;
+    install.arg("--target-dir").arg(target);
     Ok(install)
+}
+
+/// Makes Cargo compile our crates again in `target`. It could otherwise install a binary that was built from other sources.
+fn forget_own_crates(target: &Path) -> anyhow::Result<()> {
+    for entry in fs::read_dir(target.join("debug/.fingerprint")).into_iter().flatten() {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with("seachange-") {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks the artifacts against `SHA256SUMS`, and returns `artifact`.
