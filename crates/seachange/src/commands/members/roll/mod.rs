@@ -319,22 +319,22 @@ impl Roll {
 
     /// Returns `None` if the member does not report its uptime.
     async fn process_of(&self, member: &Member) -> Option<Process> {
-        let status = connection::fetch_status(&member.http_address, &self.environment)
-            .await
-            .ok()?;
-        let uptime_ms = match status.process_ms {
-            Some(uptime_ms) => uptime_ms,
+        let (address, clock) = (&member.http_address, &self.environment.clock);
+        let mut status = connection::fetch_status(address, &self.environment).await.ok()?;
+        let started_ms = match status.process_ms {
+            Some(uptime_ms) => clock.wall_ms().saturating_sub(uptime_ms),
             // Nodes of the first release report their uptime only as a metric.
             None => {
-                let page = connection::metrics_of(&member.http_address, &self.environment).await?;
+                let page = connection::metrics_of(address, &self.environment).await?;
                 let seconds = Scrape::read(&page).value("seachange_uptime_seconds", &[])?;
-                (seconds * 1000.0) as u64
+                let started_ms = clock.wall_ms().saturating_sub((seconds * 1000.0) as u64);
+                // The metric may already come from the next process, which can have another version.
+                status = connection::fetch_status(address, &self.environment).await.ok()?;
+                started_ms
             }
         };
-        Some(Process {
-            version: status.binary,
-            started_ms: self.environment.clock.wall_ms().saturating_sub(uptime_ms),
-        })
+        let version = status.binary;
+        Some(Process { version, started_ms })
     }
 
     fn command_for(&self, member: &Member) -> anyhow::Result<Option<String>> {
