@@ -229,6 +229,11 @@ async fn backup_right_allows_only_audited_backups() {
         credentials::SecureNetwork::around(environment, None, credentials::Plaintext::Refused, Some(token));
     let survivor = client::Admin::new(environment, Options::new([address])).unwrap();
     survivor.begin_copy().await.unwrap();
-    let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
-    assert_mentions(&log, &["missing from the audit stream", "cron"]);
+    // The node writes its log asynchronously.
+    let is_logged = || {
+        let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
+        let mut lines = log.lines();
+        lines.any(|line| line.contains("missing from the audit stream") && line.contains("cron"))
+    };
+    crate::backup::until(&environment::real::environment(), "the warning", is_logged).await;
 }
