@@ -48,6 +48,12 @@ impl Config {
     );
     /// The maximum time by which a timestamp may be ahead of the node's clock.
     pub const AHEAD_MS: Config = config("message.timestamp.after.max.ms", "3600000", Values::AtLeast(0));
+    /// Whether closed segments are moved to object storage.
+    pub const REMOTE_STORAGE: Config = config("remote.storage.enable", "false", Values::OneOf(&["true", "false"]));
+    /// The age at which an offloaded segment is deleted from local disks. -2 selects `retention.ms`.
+    pub const LOCAL_RETENTION_MS: Config = config("local.retention.ms", "-2", Values::AtLeast(-2));
+    /// The number of bytes of each partition that local disks retain. -2 selects `retention.bytes`.
+    pub const LOCAL_RETENTION_BYTES: Config = config("local.retention.bytes", "-2", Values::AtLeast(-2));
 }
 
 /// The options that have an effect.

@@ -81,11 +81,26 @@ pub enum Feature {
     BackupRight,
     /// Requested backups, and changes of a node's continuous backup settings, are audited.
     BackupAudit,
+    /// Kafka producers can use transactions.
+    Transactions,
+    /// All of Kafka's topic configs are accepted and validated, and an empty topic can change its cleanup policy.
+    TopicConfigs,
+    /// An entry can contain a Kafka batch that is larger than other entries may be.
+    LargeBatches,
+    /// Empty groups do not count toward the group limit, groups can be larger, and a static member that restarts with
+    /// other topics causes a rebalance.
+    GroupLimits,
+    /// New tokens can be used with SCRAM-SHA-512.
+    ScramSha512,
+    /// A member can advertise several Kafka listeners.
+    KafkaListeners,
+    /// Closed segments of streams and topics can be moved to object storage.
+    TieredStorage,
 }
 
 impl Feature {
     /// All features, ordered by level.
-    pub const ALL: [Feature; 36] = [
+    pub const ALL: [Feature; 43] = [
         Feature::KeptTables,
         Feature::RequestHashes,
         Feature::PanicTexts,
@@ -122,6 +137,13 @@ impl Feature {
         Feature::Revocation,
         Feature::BackupRight,
         Feature::BackupAudit,
+        Feature::Transactions,
+        Feature::TopicConfigs,
+        Feature::LargeBatches,
+        Feature::GroupLimits,
+        Feature::ScramSha512,
+        Feature::KafkaListeners,
+        Feature::TieredStorage,
     ];
 
     /// Returns the first level that has this feature.
@@ -163,7 +185,14 @@ impl Feature {
             | Feature::Admission
             | Feature::Revocation
             | Feature::BackupRight
-            | Feature::BackupAudit => Level(3),
+            | Feature::BackupAudit
+            | Feature::Transactions
+            | Feature::TopicConfigs
+            | Feature::LargeBatches
+            | Feature::GroupLimits
+            | Feature::ScramSha512
+            | Feature::KafkaListeners
+            | Feature::TieredStorage => Level(3),
         }
     }
 
@@ -230,6 +259,17 @@ impl Feature {
             Feature::Revocation => "a certificate can be invalidated only by replacing its certificate authority",
             Feature::BackupRight => "taking a backup requires the permission to operate the cluster",
             Feature::BackupAudit => "backups and changes of the backup settings are not audited",
+            Feature::Transactions => "Kafka producers cannot use transactions",
+            Feature::TopicConfigs => {
+                "some of Kafka's topic configs are rejected, and an empty topic cannot be made compacted"
+            }
+            Feature::LargeBatches => "a Kafka batch is limited to 3 MiB",
+            Feature::GroupLimits => {
+                "abandoned Kafka consumer groups count toward the limit of 2,000 groups, and a static member that restarts with other topics is not assigned them"
+            }
+            Feature::ScramSha512 => "tokens cannot be used with SCRAM-SHA-512",
+            Feature::KafkaListeners => "a node can advertise only one Kafka listener",
+            Feature::TieredStorage => "all streams and topics must fit on each node's disk",
             Feature::Takeovers => {
                 "another cluster cannot take over this cluster's clients, which must be redirected manually"
             }
