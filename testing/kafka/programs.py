@@ -4,6 +4,7 @@ With brokers and a topic it produces the lines `KEY|VALUE` of its input, idempot
 such lines.
 """
 
+import importlib.util
 import os
 import shutil
 import sys
@@ -20,6 +21,10 @@ if Path(os.environ.get("NODE_PATH", ""), "kafkajs").exists():
     PROGRAMS["kafkajs"] = ["node", HERE / "with_kafkajs.js"]
 if jars := os.environ.get("KAFKA_CLASSPATH"):
     PROGRAMS["java"] = ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, HERE / "WithJava.java"]
+if importlib.util.find_spec("aiokafka"):
+    PROGRAMS["aiokafka"] = [sys.executable, HERE / "with_aiokafka.py"]
+if selected := os.environ.get("KAFKA_CLIENTS"):
+    PROGRAMS = {name: PROGRAMS[name] for name in selected.split(",")}
 
 
 def command(client: str, brokers: str, topic: str, *group: str) -> list:

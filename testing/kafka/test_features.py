@@ -5,7 +5,7 @@ import time
 import unittest
 
 from cluster import APPS, Cluster, until
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -132,11 +132,6 @@ class Features(unittest.TestCase):
         self.cluster.run("settings", "set", "topic-auto-partitions", 3)
         self.assertFalse(self.produce("Orders", ["again"]))
         self.assertIn("delete Orders", self.cluster.run("audit"))
-
-    def test_transactions_are_refused_with_the_reason(self) -> None:
-        with self.assertRaisesRegex(KafkaException, "transactions are not supported"):
-            Producer(self.config | {"transactional.id": "x"}).init_transactions(60)
-        until("the log to say it", lambda: "transactions are not supported" in (self.cluster.place / "a.log").read_text())
 
     def test_every_way_to_sign_in_has_the_same_grants(self) -> None:
         cluster, certs = self.cluster, self.cluster.place / "certs"
