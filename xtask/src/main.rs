@@ -44,6 +44,7 @@ usage: cargo xtask TASK
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
   kafka         test real Kafka clients against target/debug/seachange, or against the binary in SEACHANGE
+                (frameworks: test Quix Streams, Faust, aiokafka and Java instead)
   kubernetes    test the Helm chart and the Compose file against target/debug/seachange, or against the binary in SEACHANGE
   python        lint the Python files with Ruff, and check their types with mypy
   examples      run the commands of the README and the tutorial against target/debug/seachange
@@ -54,6 +55,7 @@ usage: cargo xtask TASK
   dist          build the binary archive, the Debian package and the container image in target/dist
   dist-test     test those artifacts, `cargo install --git` and `cargo package` (or run the named tests)
   peers         compare throughput, latency and resource use with etcd and NATS JetStream (accepts the flags of bench/)
+                (kafka: measure the Kafka port, transactions, tiered storage and restarts instead)
   growth        measure how cost scales with nodes, documents, applications, log size and deleted rows; also stream reads";
 
 fn main() -> ExitCode {

@@ -5,8 +5,13 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
+use crate::clients::pip_install;
+
 /// Runs the comparison with other systems. `flags` are passed to the benchmark.
 pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
+    if flags.first().is_some_and(|first| first == "kafka") {
+        return kafka(root, &flags[1..]);
+    }
     let mut bench = prepare(root, "peers")?;
     let python = root.join("target/peers/python");
     bench
@@ -17,6 +22,27 @@ pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
         .arg("--out")
         .arg(root.join("target/peers"))
         .args(flags);
+    run_checked(&mut bench, "the benchmark")
+}
+
+/// Measures the Kafka port, transactions and tiered storage with the scripts in `bench/kafka`. It builds Seachange
+/// unless `SEACHANGE` names a binary.
+fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
+    let (scripts, work_dir) = (root.join("bench/kafka"), root.join("target/peers/kafka"));
+    let python = work_dir.join("python");
+    pip_install(&scripts.join("requirements.txt"), &work_dir, &python)?;
+    let binary = match std::env::var_os("SEACHANGE") {
+        Some(binary) => root.join(binary),
+        None => {
+            run_checked(cargo(root).args(["build", "--quiet", "--release"]), "seachange")?;
+            root.join("target/release/seachange")
+        }
+    };
+    let mut bench = Command::new("python3");
+    bench.env("PYTHONPATH", &python).arg("-B").arg(scripts.join("main.py"));
+    bench.arg("--seachange").arg(binary);
+    bench.arg("--nats").arg(python.join("bin/nats-server"));
+    bench.arg("--place").arg(work_dir.join("data")).args(flags);
     run_checked(&mut bench, "the benchmark")
 }
 
