@@ -20,11 +20,9 @@ const NO_CLUSTER: &str = "the cluster is not initialized: its first log entry is
 
 impl Machine {
     pub(crate) fn apply_control(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
-        if body.needs_genesis() && self.catalog.cluster.level == Level(0) {
-            return Ok(refused("no_cluster", NO_CLUSTER));
-        }
-        let time = self.position.time;
+        let (time, has_genesis) = (self.position.time, self.catalog.cluster.level != Level(0));
         Ok(match body {
+            _ if !has_genesis && body.needs_genesis() => refused("no_cluster", NO_CLUSTER),
             Body::Genesis(genesis) => self.apply_genesis(index, genesis),
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
@@ -53,6 +51,8 @@ impl Machine {
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
             Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
             Body::TrimStreams(trim) => self.trim_streams(index, trim, world)?,
+            Body::StepTiering(step) => self.step_tiering(index, step, world)?,
+            Body::ReportTiering(report) => self.report_tiering(index, &report, world)?,
             Body::Kafka(requests) => self.apply_kafka(index, requests, world)?,
             Body::ChangeTopic(requested) => self.change_topic(index, &requested, world)?,
             Body::CleanTopics(step) => self.clean_topics(index, &step, world)?,

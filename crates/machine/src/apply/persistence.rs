@@ -23,6 +23,7 @@ impl Machine {
             consumers: ConsumerStore::load(rows)?,
             usage: UsageStore::load(rows)?,
             kafka: crate::kafka::State::load(rows)?,
+            tiering: Arc::new(crate::tiering::State::load(rows)?),
             timer_next: next_due(rows)?,
             ..Machine::default()
         };

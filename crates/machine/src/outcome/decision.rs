@@ -7,7 +7,7 @@ use crate::{ChangeId, Index, NodeId, SessionId};
 const OTHER: &str = "change_refused";
 
 /// All codes. The list must be sorted, because it is searched with a binary search.
-const NAMES: [&str; 78] = [
+const NAMES: [&str; 79] = [
     "access_invalid",
     "change_blocked",
     "change_running",
@@ -50,6 +50,7 @@ const NAMES: [&str; 78] = [
     "not_removed",
     "not_serving",
     "nothing_to_let_go",
+    "offload_rejected",
     "offset_past_end",
     "permission_denied",
     "plan_contradicts_itself",

@@ -67,6 +67,7 @@ pub struct Machine {
     pub(crate) consumers: ConsumerStore,
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
+    pub(crate) tiering: Arc<crate::tiering::model::State>,
     pub(crate) tracking: Tracking,
     pub(crate) starts: Arc<BTreeMap<String, Offset>>,
     pub(crate) starts_dirty: bool,

@@ -63,9 +63,26 @@ settings! {
     /// The partition count of a topic that is created automatically when a Kafka client first requests it. 0 disables
     /// automatic creation.
     TopicAutoPartitions = 10, "topic-auto-partitions", 0..=crate::limits::PARTITIONS_MAX.into();
+    /// The size at which a stream or a partition starts a new segment. Requires level 3.
+    StreamSegmentBytes = 11, "stream-segment-bytes", 1 << 10..=1 << 30;
+    /// The number of bytes of each stream that a node retains locally. Setting it enables tiered storage for all streams
+    /// other than topics. Requires level 3.
+    StreamLocalRetainBytes = 12, "stream-local-retain-bytes", 0..=1 << 50;
+    /// The number of hours for which a node retains offloaded events locally. Setting it enables tiered storage for all
+    /// streams other than topics. Requires level 3.
+    StreamLocalRetainHours = 13, "stream-local-retain-hours", 0..=100 * 365 * 24;
 }
 
 impl Setting {
+    /// Returns whether the setting was introduced with tiered storage, so that earlier releases cannot decode it.
+    pub(crate) fn is_for_tiering(self) -> bool {
+        use Setting::{StreamLocalRetainBytes, StreamLocalRetainHours, StreamSegmentBytes};
+        matches!(
+            self,
+            StreamSegmentBytes | StreamLocalRetainBytes | StreamLocalRetainHours
+        )
+    }
+
     /// Returns the setting with the given name or alias.
     #[must_use]
     pub fn named(name: &str) -> Option<Setting> {

@@ -13,6 +13,7 @@ pub(crate) enum ReservedTable {
     ClientState = 4,
     Kafka = 5,
     Origins = 6,
+    Tiering = 8,
     Archive = 15,
 }
 
@@ -33,6 +34,8 @@ pub(crate) const CLIENT_STATE_TABLE: TableId = ReservedTable::ClientState.id();
 pub(crate) const KAFKA_TABLE: TableId = ReservedTable::Kafka.id();
 /// The table that records where migrated rows came from, and the pending work of verified migrations.
 pub(crate) const ORIGIN_TABLE: TableId = ReservedTable::Origins.id();
+/// The table of the stream segments that are in object storage.
+pub(crate) const TIERING_TABLE: TableId = ReservedTable::Tiering.id();
 /// The table of the archived versions of all applications.
 pub(crate) const ARCHIVE_TABLE: TableId = ReservedTable::Archive.id();
 /// The table that is reserved for node-local rows. The state machine never reads it.

@@ -145,8 +145,37 @@ pub(crate) fn one_of_each() -> Vec<Body> {
         of_kafka,
         of_level_3(),
         of_admission_and_backups(node),
+        of_tiering(node),
     ]
     .concat()
+}
+
+fn of_tiering(node: NodeId) -> Vec<Body> {
+    use crate::tiering::{Block, Report, Segment, Step};
+    let (stream, upload) = ("ledger.transfers".to_owned(), Index(70));
+    let block = Block {
+        base: Offset(4),
+        bytes: 900,
+        latest_before: TimeMs(0),
+        sha256: Digest([7; 32]),
+    };
+    let segment = Segment {
+        stream: stream.clone(),
+        base: Offset(4),
+        end: Offset(9),
+        bytes: 900,
+        last: TimeMs(800),
+        blocks: vec![block],
+        upload: Index(0),
+        nonce: 11,
+    };
+    vec![
+        Body::StepTiering(Step::Begin { segment }),
+        Body::StepTiering(Step::Commit { stream, upload }),
+        Body::StepTiering(Step::Retire),
+        Body::StepTiering(Step::Forget { uploads: vec![upload] }),
+        Body::ReportTiering(Report { node, is_ready: true }),
+    ]
 }
 
 fn of_level_3() -> Vec<Body> {

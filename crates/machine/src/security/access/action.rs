@@ -19,7 +19,8 @@ impl<'a> Action<'a> {
 
 impl Body {
     /// Returns the action that the requester of this entry must be permitted to perform. Entries that clients
-    /// never request are internal to the members, and require `operate`.
+    /// never request are internal to the members, and require `operate`. Disabling a feed requires more than reading
+    /// it, because it deletes events that other readers may need.
     #[must_use]
     pub fn required_action<'a>(&'a self, catalog: &'a Catalog) -> Action<'a> {
         match self {
@@ -35,7 +36,6 @@ impl Body {
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
             Body::ControlConversion(requested) => Action::with(Right::Change, &requested.application),
             Body::SwitchFeed(feed) if feed.on => Action::within(Right::Read, &feed.application, &feed.table),
-            // Disabling a feed deletes events that other readers may need.
             Body::SwitchFeed(requested) => Action::with(Right::Change, &requested.application),
             Body::CommitConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
             Body::PinConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
@@ -45,6 +45,7 @@ impl Body {
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
             Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
             Body::RequestBackup(_) => Action::to(Right::Backup),
+            Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
