@@ -56,6 +56,8 @@ pub const STATE_ROW_OVERHEAD_BYTES: usize = 96;
 pub const STREAM_SEGMENT_BYTES: u64 = 64 << 20;
 /// The distance in bytes between two entries of a segment's in-memory index.
 pub const STREAM_INDEX_BYTES: u64 = 4 << 10;
+/// The distance in bytes between two entries of a closed segment's index file.
+pub const STREAM_INDEX_FILE_BYTES: u64 = 64 << 10;
 /// The size of one read from a stream segment.
 pub const STREAM_READ_BYTES: usize = 1 << 20;
 /// The total size of keys and values at which an entry's events continue in a new batch. Replicas must agree on it.

@@ -39,6 +39,8 @@ pub const COMMITTED: Format = Format::new("committed position", b"SEACOMM\n", 1)
 pub const STATE: Format = Format::new("state", b"SEASTAT\n", 1);
 /// A segment of a stream.
 pub const STREAM_SEGMENT: Format = Format::new("stream segment", b"SEASTRM\n", 1);
+/// The index of a closed segment of a stream.
+pub const STREAM_INDEX: Format = Format::new("stream index", b"SEAINDX\n", 1);
 /// A snapshot of the whole state at one index.
 pub const SNAPSHOT: Format = Format::new("snapshot", b"SEASNAP\n", 1);
 /// The local metadata that a node must read before it opens any other file.

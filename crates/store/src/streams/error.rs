@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 
 use machine::Offset;
 
+use super::tiering::BlockRef;
 use crate::format;
 
 /// An error from reading or writing a stream.
@@ -47,6 +48,9 @@ pub enum Error {
         /// Start offset of the stream. The event at this offset may not exist yet.
         start: Offset,
     },
+    /// The requested events are in an offloaded block that is not cached.
+    #[error("the events from offset {} are in object storage, and have not been downloaded", .0.block().base)]
+    Offloaded(BlockRef),
     /// The stream name is invalid.
     #[error("{0:?} is not a valid stream name: use a-z, 0-9, '-', '_' and '.', and start with a letter or digit")]
     Name(String),

@@ -1,6 +1,6 @@
 //! Lists stream segments for a snapshot, and moves segments into place when a snapshot is installed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use environment::Disk;
 use machine::Offset;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::segment::{self, path};
+use super::segment::{self, Segment, path};
 use super::{Error, Streams, check_name, trim};
 use crate::durable;
 use crate::limits::STREAM_READ_BYTES;
@@ -29,6 +29,8 @@ pub struct Listing {
 #[derive(Debug, Clone, Default)]
 struct Listed {
     end: Offset,
+    /// The offset after the last offloaded segment.
+    offloaded_end: Offset,
     /// Base offset, path and valid length in bytes of each segment.
     segments: Vec<(Offset, PathBuf, u64)>,
 }
@@ -46,6 +48,7 @@ impl Streams {
             let segments = segments.map(|segment| (segment.base, segment.path.clone(), segment.bytes));
             let listed = Listed {
                 end: extent.end,
+                offloaded_end: extent.offloaded_end(),
                 segments: segments.collect(),
             };
             (name.clone(), listed)
@@ -58,8 +61,9 @@ impl Streams {
 }
 
 impl Listing {
-    /// Returns the listed segments with their digests. Blocks while it reads and verifies the segments that are not in
-    /// `known`. Verification is necessary because a node treats any segment with a matching digest as valid.
+    /// Returns the listed segments that are not offloaded, with their digests. Blocks while it reads and verifies those
+    /// that are not in `known`. Verification is necessary because a node treats any segment with a matching digest as
+    /// valid.
     ///
     /// # Errors
     /// See [`Listing::check`].
@@ -70,7 +74,7 @@ impl Listing {
                 end: listed.end,
                 segments: Vec::with_capacity(listed.segments.len()),
             };
-            for (base, end, path, bytes) in listed.segments() {
+            for (base, end, path, bytes) in listed.segments().skip_while(|(base, ..)| *base < listed.offloaded_end) {
                 let digest = match known.0.get(path) {
                     Some((of, digest)) if *of == bytes => *digest,
                     Some(_) | None => {
@@ -85,11 +89,9 @@ impl Listing {
             }
             streams.insert(name.clone(), extent);
         }
-        let listed = |path: &PathBuf| {
-            let mut all = self.streams.values().flat_map(|listed| &listed.segments);
-            all.any(|(_, other, _)| other == path)
-        };
-        known.0.retain(|path, _| listed(path));
+        let listed = self.streams.values().flat_map(|listed| &listed.segments);
+        let listed: BTreeSet<&PathBuf> = listed.map(|(_, path, _)| path).collect();
+        known.0.retain(|path, _| listed.contains(path));
         Ok(streams)
     }
 
@@ -117,13 +119,19 @@ impl Listed {
 }
 
 /// Rereads a segment and verifies every batch.
-fn check_segment(disk: &dyn Disk, base: Offset, end: Offset, path: &Path, bytes: u64) -> Result<(), Error> {
+pub(super) fn check_segment(
+    disk: &dyn Disk,
+    base: Offset,
+    end: Offset,
+    path: &Path,
+    bytes: u64,
+) -> Result<Segment, Error> {
     let (found, reached) = segment::scan(disk, path, base, end)?;
     if reached != end || found.bytes != bytes {
         let detail = format!("the segment ends before event {reached}, but should continue to event {end}");
         return Err(Error::damaged(path, found.bytes, detail));
     }
-    Ok(())
+    Ok(found)
 }
 
 /// Returns the path of a segment under the streams directory.
@@ -182,13 +190,14 @@ pub fn place(
         check_name(stream)?;
         let stream_dir = directory.join(stream);
         disk.create_dir_all(&stream_dir).map_err(Error::disk(&stream_dir))?;
+        let bases: BTreeSet<Offset> = extent.segments.iter().map(|segment| segment.base).collect();
         for entry in disk.list(&stream_dir).map_err(Error::disk(&stream_dir))? {
             if entry.is_dir {
                 disk.remove_dir_all(&entry.path).map_err(Error::disk(&entry.path))?;
                 continue;
             }
-            let base = segment::base_of(&entry.path);
-            if !extent.segments.iter().any(|segment| Some(segment.base) == base) {
+            // Index files are deleted too, because their segments may be replaced.
+            if !segment::base_of(&entry.path).is_some_and(|base| bases.contains(&base)) {
                 disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
             }
         }

@@ -6,15 +6,19 @@
 //! stream's start offset, and whole segments before that offset are deleted ([`Streams::remove_trimmed`]).
 //!
 //! Each stream has a directory with the stream's name. Each segment is a file named after its first offset, padded to
-//! 20 digits.
+//! 20 digits. A closed segment also gets an index file ([`StreamReader::write_indexes`]), and may be offloaded to a
+//! bucket ([`tiering`]).
 
 pub mod batch;
 mod error;
 mod extents;
+mod fetch;
+mod index;
 mod reader;
 mod recover;
 mod segment;
 mod sync;
+pub mod tiering;
 mod trim;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +29,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use environment::channel::Notify;
 use environment::metrics::Counter;
 use environment::{Disk, Environment, File};
-use machine::{Event, EventView, Offset, TimeMs};
-use parking_lot::RwLock;
+use machine::tiering::Offloaded;
+use machine::{Event, EventView, Machine, Offset, Setting, TimeMs};
+use parking_lot::{Mutex, RwLock};
 
 pub use error::Error;
 pub use extents::{KnownDigests, Listing, holds, missing, place, segment_path};
@@ -36,8 +41,9 @@ pub use trim::{Removal, Trimmed};
 
 use crate::durable;
 use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
+use index::Index;
 use reader::{Extent, Shared, SharedStream};
-use segment::{HEADER_BYTES, Index, Segment};
+use segment::{HEADER_BYTES, Segment};
 
 /// Storage options for streams. All replicas in a cluster must use the same options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,12 +65,17 @@ pub struct Streams {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     options: StreamOptions,
+    /// The cluster setting that overrides the segment size in `options`.
+    segment_bytes: Option<u64>,
     shared: Arc<Shared>,
     tails: BTreeMap<String, Tail>,
     /// Start offsets of the streams that do not start at 0.
     starts: Arc<BTreeMap<String, Offset>>,
-    /// Whether the start offsets have changed since the last checkpoint captured them.
+    /// Whether the start offsets or the evictions have changed since the last checkpoint captured them.
     starts_changed: bool,
+    offloaded: Arc<Offloaded>,
+    /// Whether `offloaded` has changed since the last flush.
+    offloaded_changed: bool,
     /// Reference count that is shared with every live [`Listing`].
     listed: Arc<()>,
     /// Deletions that were postponed because a listing was in use.
@@ -114,7 +125,8 @@ impl Streams {
     /// `positions`.
     ///
     /// Deletes streams that are not in `positions`, and segments that are entirely before a stream's offset in `starts`
-    /// (0 by default). Blocks while it reads and verifies all segments.
+    /// (0 by default). Blocks while it reads and verifies each stream's last segment, and the segments that have no
+    /// index file.
     ///
     /// # Errors
     /// Returns an [`Error`] if a stream ends, or is corrupt, before its offset in `positions`.
@@ -124,6 +136,32 @@ impl Streams {
         options: StreamOptions,
         positions: &BTreeMap<String, Offset>,
         starts: &Arc<BTreeMap<String, Offset>>,
+    ) -> Result<Streams, Error> {
+        Streams::open_tiered(environment, directory, options, positions, starts, &Arc::default())
+    }
+
+    /// Like [`Streams::open`], for the streams of a state machine. Its offloaded segments need not be local.
+    ///
+    /// # Errors
+    /// See [`Streams::open`].
+    pub fn open_for(
+        environment: &Environment,
+        directory: &Path,
+        options: StreamOptions,
+        machine: &Machine,
+    ) -> Result<Streams, Error> {
+        let (positions, starts) = (machine.streams(), machine.stream_starts());
+        let offloaded = &machine.tiering().offloaded;
+        Streams::open_tiered(environment, directory, options, positions, starts, offloaded)
+    }
+
+    fn open_tiered(
+        environment: &Environment,
+        directory: &Path,
+        options: StreamOptions,
+        positions: &BTreeMap<String, Offset>,
+        starts: &Arc<BTreeMap<String, Offset>>,
+        offloaded: &Arc<Offloaded>,
     ) -> Result<Streams, Error> {
         let disk = environment.disk.clone();
         disk.create_dir_all(directory).map_err(Error::disk(directory))?;
@@ -135,17 +173,22 @@ impl Streams {
             changed: Notify::new(),
             closed: AtomicBool::new(false),
             bytes: Counter::default(),
+            indexing: Mutex::default(),
+            blocks: tiering::BlockCache::default(),
         });
         let mut streams = Streams {
             disk,
             directory: directory.to_owned(),
             options,
+            segment_bytes: None,
             shared,
             tails: BTreeMap::new(),
             starts: starts.clone(),
             listed: Arc::default(),
             postponed: Trimmed::default(),
             starts_changed: false,
+            offloaded: offloaded.clone(),
+            offloaded_changed: false,
             forgotten: BTreeSet::new(),
             touched: BTreeSet::new(),
             unsynced: Unsynced::default(),
@@ -153,10 +196,18 @@ impl Streams {
         for (stream, end) in positions {
             check_name(stream)?;
             let start = starts.get(stream).copied().unwrap_or_default();
-            let segments = recover::recover(&*streams.disk, &directory.join(stream), start, *end)?;
+            let offloaded = offloaded.get(stream).map_or(&[][..], |segments| segments.as_slice());
+            let segments = recover::recover(&*streams.disk, &directory.join(stream), start..*end, offloaded)?;
             streams.add(stream, start, *end, segments);
         }
+        streams.publish_offloaded();
         Ok(streams)
+    }
+
+    /// Adopts the segment size that the cluster has set. Call this after applying an entry and before appending its
+    /// events, so that every replica starts a new segment at the same event.
+    pub fn follow_settings(&mut self, machine: &Machine) {
+        self.segment_bytes = machine.catalog().setting(Setting::StreamSegmentBytes);
     }
 
     /// Returns a reader for these streams.
@@ -234,7 +285,8 @@ impl Streams {
             self.add(stream, Offset(0), Offset(0), Vec::new());
         }
         if let Some(tail) = self.tails.get_mut(stream) {
-            tail.append(&self.options, header, bytes);
+            let segment_bytes = self.segment_bytes.unwrap_or(self.options.segment_bytes);
+            tail.append(&StreamOptions { segment_bytes }, header, bytes);
             self.touched.insert(stream.to_owned());
         }
         Ok(())
@@ -254,6 +306,10 @@ impl Streams {
         }
         if self.starts_changed {
             self.publish_starts();
+        }
+        // The starts come first, so that a reader never finds a retired segment missing from an untrimmed range.
+        if self.offloaded_changed {
+            self.publish_offloaded();
         }
         Ok(())
     }
@@ -280,7 +336,13 @@ impl Streams {
     fn add(&mut self, stream: &str, start: Offset, end: Offset, segments: Vec<Segment>) {
         let position = segments.last().map(|segment| segment.bytes);
         let shared_stream = Arc::new(SharedStream {
-            extent: RwLock::new(Extent { start, end, segments }),
+            extent: RwLock::new(Extent {
+                start,
+                end,
+                segments,
+                offloaded: Arc::default(),
+                evicted: Offset(0),
+            }),
             changed: Notify::new(),
         });
         self.shared
@@ -375,6 +437,7 @@ impl Tail {
             bytes: HEADER_BYTES as u64,
             last: TimeMs::default(),
             index: Index::default(),
+            has_index_file: false,
         });
         Ok(())
     }

@@ -1,19 +1,22 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use environment::Disk;
 use environment::channel::Notify;
 use environment::metrics::Counter;
-use environment::{Disk, File};
-use machine::{BatchPage, Event, EventPage, Offset, TimeMs};
-use parking_lot::RwLock;
+use machine::{BatchPage, EventPage, Offset, TimeMs, tiering};
+use parking_lot::{Mutex, RwLock};
 
+use super::fetch::{Fetched, ReadPosition, within};
 use super::segment::{HEADER_BYTES, Segment};
+use super::tiering::BlockCache;
 use super::{Error, batch};
-use crate::limits::{STREAM_INDEX_BYTES, STREAM_READ_BYTES};
+
+/// The number of segments beyond which [`StreamReader::bytes_from`] saturates.
+const ESTIMATED_SEGMENTS_MAX: usize = 64;
 
 /// A handle for reading streams concurrently with the writer. Clones share the same state.
 #[derive(Clone)]
@@ -28,7 +31,7 @@ pub struct StreamSpan {
     pub start: Offset,
     /// Offset of the next event to be appended.
     pub end: Offset,
-    /// The segments, in offset order.
+    /// The local and the offloaded segments, in offset order.
     pub segments: Vec<SegmentSpan>,
 }
 
@@ -52,6 +55,9 @@ pub(super) struct Shared {
     pub closed: AtomicBool,
     /// Bytes of batches written since the streams were opened.
     pub bytes: Counter,
+    /// Held while index files are written.
+    pub indexing: Mutex<()>,
+    pub blocks: BlockCache,
 }
 
 /// The state of one stream that is visible to readers.
@@ -65,7 +71,33 @@ pub(super) struct SharedStream {
 pub(super) struct Extent {
     pub start: Offset,
     pub end: Offset,
+    /// The local segments.
     pub segments: Vec<Segment>,
+    /// The offloaded segments. The later ones may also be local.
+    pub offloaded: Arc<Vec<Arc<tiering::Segment>>>,
+    /// The offset before which local segments are no longer needed, because they are offloaded.
+    pub evicted: Offset,
+}
+
+impl Extent {
+    /// Returns the position of the last local segment that starts at or before `offset`, or 0 if there is none.
+    pub(super) fn position_of(&self, offset: Offset) -> usize {
+        let after = self.segments.partition_point(|segment| segment.base <= offset);
+        after.saturating_sub(1)
+    }
+
+    fn span(&self) -> StreamSpan {
+        let remote = self.remote().iter().map(|segment| SegmentSpan {
+            base: segment.base,
+            bytes: segment.bytes,
+            last: segment.last,
+        });
+        StreamSpan {
+            start: self.start,
+            end: self.end,
+            segments: remote.chain(self.segments.iter().map(Segment::span)).collect(),
+        }
+    }
 }
 
 /// The result of looking up an offset in a stream.
@@ -76,22 +108,12 @@ struct Lookup {
     location: Option<ReadPosition>,
 }
 
-/// The position in a segment at which a read starts.
-struct ReadPosition {
-    path: PathBuf,
-    file: Option<Arc<dyn File>>,
-    position: u64,
-    /// Offset of the first event at `position`.
-    base: Offset,
-    stop: u64,
-}
-
 impl StreamReader {
     /// Reads about `bytes_max` bytes of events, starting at `from`. Returns at least one event if any is available, or
     /// `None` if the stream does not exist. This call blocks.
     ///
     /// # Errors
-    /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
+    /// [`Error::Trimmed`], [`Error::Offloaded`], [`Error::Disk`], [`Error::Damaged`].
     pub fn read(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Option<EventPage>, Error> {
         let Some(Lookup { start, end, location }) = self.find(stream, from)? else {
             return Ok(None);
@@ -103,7 +125,7 @@ impl StreamReader {
         let (at, Fetched { mut batches, .. }) = self.fetch(stream, &location, from..Offset(u64::MAX), bytes_max)?;
         let mut bytes = 0;
         'page: while !batches.is_empty() {
-            let damaged = |detail: &str| Error::damaged(&location.path, at, detail);
+            let damaged = |detail: &str| location.invalid(at, detail);
             let header = batch::header(&batches).map_err(damaged)?;
             let batch = batches.split_to(header.bytes.min(batches.len()));
             for event in batch::decode(&batch).map_err(damaged)? {
@@ -127,7 +149,7 @@ impl StreamReader {
     /// been trimmed.
     ///
     /// # Errors
-    /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
+    /// [`Error::Trimmed`], [`Error::Offloaded`], [`Error::Disk`], [`Error::Damaged`].
     pub fn read_batches(
         &self,
         stream: &str,
@@ -141,7 +163,7 @@ impl StreamReader {
         let Fetched { batches, next } = match location {
             Some(location) => {
                 let (at, fetched) = self.fetch(stream, &location, range.clone(), bytes_max)?;
-                within(fetched, &range).map_err(|detail| Error::damaged(&location.path, at, detail))?
+                within(fetched, &range).map_err(|detail| location.invalid(at, detail))?
             }
             None => Fetched {
                 batches: Bytes::new(),
@@ -190,26 +212,48 @@ impl StreamReader {
     pub fn near(&self, stream: &str, time: TimeMs) -> Option<Offset> {
         let streams = self.shared.streams.read();
         let extent = streams.get(stream)?.extent.read();
-        let segment = extent.segments.iter().find(|segment| segment.last >= time);
-        let near = segment.map_or(extent.end, |segment| segment.index.near(time).unwrap_or(segment.base));
-        Some(near.max(extent.start))
+        let near = extent.remote_near(time).or_else(|| {
+            let segment = extent.segments.iter().find(|segment| segment.last >= time)?;
+            Some(segment.index.near(time).unwrap_or(segment.base))
+        });
+        Some(near.unwrap_or(extent.end).max(extent.start))
+    }
+
+    /// Estimates the stored bytes from `from` to the end of a stream, without I/O. The estimate is never too low. It is
+    /// accurate to an index interval in the last segment, and saturates at `u32::MAX` far from the end. Returns `None`
+    /// if the stream does not exist.
+    #[must_use]
+    pub fn bytes_from(&self, stream: &str, from: Offset) -> Option<u64> {
+        let streams = self.shared.streams.read();
+        let extent = streams.get(stream)?.extent.read();
+        let from = from.max(extent.start);
+        let segments = &extent.segments[extent.position_of(from)..];
+        let Some(first) = segments.first().filter(|_| from < extent.end) else {
+            return Some(0);
+        };
+        if from < first.base || segments.len() > ESTIMATED_SEGMENTS_MAX {
+            return Some(u32::MAX.into());
+        }
+        let skipped = first
+            .index
+            .find(from)
+            .map_or(HEADER_BYTES as u64, |(_, position)| position);
+        Some(
+            segments
+                .iter()
+                .map(|segment| segment.bytes)
+                .sum::<u64>()
+                .saturating_sub(skipped),
+        )
     }
 
     /// Returns the span of every stream, by name.
     #[must_use]
     pub fn spans(&self) -> BTreeMap<String, StreamSpan> {
         let streams = self.shared.streams.read();
-        let extent = |shared_stream: &SharedStream| {
-            let extent = shared_stream.extent.read();
-            StreamSpan {
-                start: extent.start,
-                end: extent.end,
-                segments: extent.segments.iter().map(Segment::span).collect(),
-            }
-        };
         streams
             .iter()
-            .map(|(name, shared_stream)| (name.clone(), extent(shared_stream)))
+            .map(|(name, shared_stream)| (name.clone(), shared_stream.extent.read().span()))
             .collect()
     }
 
@@ -259,32 +303,31 @@ impl StreamReader {
             return Ok(None);
         };
         let extent = shared_stream.extent.read();
-        if from < extent.start {
-            return Err(Error::Trimmed {
-                stream: stream.to_owned(),
-                start: extent.start,
-            });
+        let (start, end) = (extent.start, extent.end);
+        if from < start {
+            let stream = stream.to_owned();
+            return Err(Error::Trimmed { stream, start });
         }
-        let after = extent.segments.partition_point(|segment| segment.base <= from);
-        let segment = extent
-            .segments
-            .get(after.saturating_sub(1))
-            .filter(|_| from < extent.end);
-        let location = segment.map(|segment| {
-            let (base, position) = segment.index.find(from).unwrap_or((segment.base, HEADER_BYTES as u64));
-            ReadPosition {
-                path: segment.path.clone(),
-                file: segment.file.clone(),
-                position,
-                base,
-                stop: segment.bytes,
+        let location = if let Some(block) = extent.remote_block(from) {
+            drop(extent);
+            let object = self.shared.blocks.get(&block);
+            Some(ReadPosition::in_block(
+                stream,
+                object.ok_or(Error::Offloaded(block))?,
+                from,
+            ))
+        } else {
+            let segment = extent.segments.get(extent.position_of(from)).filter(|_| from < end);
+            // Reading from a later segment would skip events silently.
+            if segment.is_some_and(|segment| from < segment.base) {
+                let source = std::io::Error::other(format!("no segment contains event {from}"));
+                return Err(Error::disk(std::path::Path::new(stream))(source));
             }
-        });
-        Ok(Some(Lookup {
-            start: extent.start,
-            end: extent.end,
-            location,
-        }))
+            let location = segment.map(|segment| ReadPosition::in_segment(segment, from));
+            drop(extent);
+            location.map(|location| location.refined(&*self.shared.disk, from))
+        };
+        Ok(Some(Lookup { start, end, location }))
     }
 
     /// Reads batches, starting with the batch that contains the start of `range`. Also returns their byte position in
@@ -296,122 +339,13 @@ impl StreamReader {
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Result<(u64, Fetched), Error> {
-        match self.fetch_at(location, &range, bytes_max) {
-            Ok(found) => Ok(found),
-            // The segment may have been deleted since the lookup. In that case, report that the offset was trimmed.
-            Err(error) => self.find(stream, range.start).and(Err(error)),
-        }
-    }
-
-    fn fetch_at(
-        &self,
-        location: &ReadPosition,
-        range: &Range<Offset>,
-        bytes_max: usize,
-    ) -> Result<(u64, Fetched), Error> {
-        let file: Arc<dyn File> = match &location.file {
-            Some(file) => file.clone(),
-            None => {
-                let opened = self.shared.disk.open(&location.path);
-                opened.map_err(Error::disk(&location.path))?.into()
+        let disk = &*self.shared.disk;
+        location.fetch(disk, &range, bytes_max).or_else(|error| {
+            // The segment may have been trimmed or evicted since the lookup.
+            match self.find(stream, range.start)?.and_then(|found| found.location) {
+                Some(moved) if moved.is_in_block() => moved.fetch(disk, &range, bytes_max),
+                Some(_) | None => Err(error),
             }
-        };
-        let (mut at, mut base) = (location.position, location.base);
-        // The target batch starts within one index interval, or directly after one large batch.
-        let mut wanted = bytes_max.min(STREAM_READ_BYTES) + STREAM_INDEX_BYTES as usize;
-        loop {
-            let left = usize::try_from(location.stop.saturating_sub(at)).unwrap_or(usize::MAX);
-            let requested = wanted.min(left);
-            let buffer = file.read_vec_at(requested, at).map_err(Error::disk(&location.path))?;
-            let read = buffer.len();
-            let damaged = |cursor: usize, detail: &str| Error::damaged(&location.path, at + cursor as u64, detail);
-            let part = part(&buffer, base, range, bytes_max).map_err(|(cursor, detail)| damaged(cursor, detail))?;
-            if part.start < part.stop {
-                let batches = Bytes::from(buffer).slice(part.start..part.stop);
-                let next = part.next;
-                return Ok((at + part.start as u64, Fetched { batches, next }));
-            }
-            if read == left || read < requested {
-                return Err(damaged(part.stop, "the file ends in the middle of a batch"));
-            }
-            at += part.stop as u64;
-            base = part.next;
-            wanted = wanted.max(part.needed);
-        }
-    }
-}
-
-/// Complete batches, and the offset after their last event.
-struct Fetched {
-    batches: Bytes,
-    next: Offset,
-}
-
-/// Removes the events outside `range` from the batches.
-fn within(fetched: Fetched, range: &Range<Offset>) -> Result<Fetched, &'static str> {
-    let Fetched { mut batches, next } = fetched;
-    if batch::header(&batches)?.base >= range.start && next <= range.end {
-        return Ok(Fetched { batches, next });
-    }
-    let mut out = Vec::with_capacity(batches.len());
-    while !batches.is_empty() {
-        let header = batch::header(&batches)?;
-        let whole = batches.split_to(header.bytes.min(batches.len()));
-        if header.base >= range.start && header.next <= range.end {
-            out.extend_from_slice(&whole);
-            continue;
-        }
-        let mut events = batch::decode(&whole)?;
-        events.retain(|event| range.contains(&event.offset));
-        batch::encode(header.time, events.iter().map(Event::view), &mut out);
-    }
-    Ok(Fetched {
-        batches: out.into(),
-        next: next.min(range.end),
-    })
-}
-
-/// The part of a read buffer that contains the requested batches.
-struct Part {
-    start: usize,
-    /// Byte position at which the complete batches end.
-    stop: usize,
-    /// Offset after the last event in those batches.
-    next: Offset,
-    /// Size in bytes of the batch that starts at `stop`.
-    needed: usize,
-}
-
-/// Locates and verifies the requested batches in `bytes`. The first batch must start at offset `base`, and each later
-/// batch where the previous one ends. This needs a separate check because checksums do not cover base offsets.
-fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> Result<Part, (usize, &'static str)> {
-    let mut part = Part {
-        start: 0,
-        stop: 0,
-        next: base,
-        needed: batch::HEADER_BYTES,
-    };
-    loop {
-        let rest = &bytes[part.stop..];
-        part.needed = match batch::total_size(rest) {
-            Some(whole) => whole.map_err(|detail| (part.stop, detail))?,
-            None => batch::HEADER_BYTES,
-        };
-        let taken = part.stop - part.start;
-        if rest.len() < part.needed || (taken > 0 && taken + part.needed > bytes_max) {
-            return Ok(part);
-        }
-        let header = batch::check(rest).map_err(|detail| (part.stop, detail))?;
-        if header.base != part.next {
-            return Err((part.stop, "batch has an unexpected base offset"));
-        }
-        if taken > 0 && header.base >= range.end {
-            return Ok(part);
-        }
-        part.stop += header.bytes;
-        part.next = header.next;
-        if header.next <= range.start {
-            part.start = part.stop;
-        }
+        })
     }
 }

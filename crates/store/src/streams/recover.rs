@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use environment::Disk;
-use machine::Offset;
+use machine::{Offset, tiering};
 
-use super::Error;
 use super::segment::{self, Segment};
+use super::{Error, index};
+use crate::limits::STREAM_INDEX_FILE_BYTES;
 
 /// Removes the directories of streams that are not in `positions`.
 pub(super) fn remove_unknown_streams(
@@ -30,15 +32,23 @@ pub(super) fn remove_unknown_streams(
     Ok(())
 }
 
-/// Truncates the stream in `directory` to `end`, deletes the segments that are entirely before `start`, and returns the
-/// remaining segments.
-pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Offset) -> Result<Vec<Segment>, Error> {
+/// Truncates the stream in `directory` to the end of `events`, deletes the segments that are entirely before their
+/// start, and returns the remaining segments. The `offloaded` segments may be absent.
+pub(super) fn recover(
+    disk: &dyn Disk,
+    directory: &Path,
+    events: Range<Offset>,
+    offloaded: &[Arc<tiering::Segment>],
+) -> Result<Vec<Segment>, Error> {
+    let Range { start, end } = events;
     let mut segments: Vec<Segment> = Vec::new();
     // An empty stream has no segments.
     let mut reached = if start == end { end } else { Offset(0) };
     if disk.exists(directory).map_err(Error::disk(directory))? {
-        let bases = remove_segments_after(disk, directory, end)?;
+        let (bases, indexed) = remove_segments_after(disk, directory, end)?;
+        let start = start.max(local_start(offloaded, &bases));
         let bases = remove_trimmed_segments(disk, directory, start..end, bases)?;
+        remove_stale_indexes(disk, directory, &indexed, &bases)?;
         // The first segment may begin before `start`, but not after it.
         reached = bases.first().map_or(reached, |base| start.min(*base));
         for (at, base) in bases.iter().enumerate() {
@@ -49,10 +59,18 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
                 );
                 return Err(Error::damaged(&path, 0, detail));
             }
-            let (segment, next) = segment::scan(disk, &path, *base, end)?;
+            if let Some(next) = bases.get(at + 1)
+                && let Some(segment) = index::open_closed(disk, &path, *base, *next)
+            {
+                segments.push(segment);
+                reached = *next;
+                continue;
+            }
+            let (mut segment, next) = segment::scan(disk, &path, *base, end)?;
             reached = next;
             if bases.get(at + 1).is_some() {
                 check_no_trailing_data(disk, &segment)?;
+                segment.index = segment.index.thinned(STREAM_INDEX_FILE_BYTES);
             } else {
                 truncate(disk, &segment)?;
             }
@@ -71,12 +89,33 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
     })
 }
 
-/// Deletes the segments that start at or after `end`, and returns the base offsets of the others.
-fn remove_segments_after(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offset>, Error> {
-    let mut bases = Vec::new();
+/// Returns the offset after the last offloaded segment that has no file. A crash during an eviction can leave any
+/// subset of the evicted files, but the local segments must be contiguous.
+fn local_start(offloaded: &[Arc<tiering::Segment>], bases: &[Offset]) -> Offset {
+    let absent = offloaded
+        .iter()
+        .rfind(|segment| bases.binary_search(&segment.base).is_err());
+    absent.map_or(Offset(0), |segment| segment.end)
+}
+
+/// Deletes the index files that do not belong to a closed segment. The last segment can grow again.
+fn remove_stale_indexes(disk: &dyn Disk, directory: &Path, indexed: &[Offset], bases: &[Offset]) -> Result<(), Error> {
+    let closed = &bases[..bases.len().saturating_sub(1)];
+    for base in indexed.iter().filter(|base| closed.binary_search(base).is_err()) {
+        let path = index::path(&segment::path(directory, *base));
+        disk.remove_file(&path).map_err(Error::disk(&path))?;
+    }
+    Ok(())
+}
+
+/// Deletes the segments that start at or after `end`. Returns the base offsets of the other segments, and those of all
+/// index files.
+fn remove_segments_after(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
+    let (mut bases, mut indexed) = (Vec::new(), Vec::new());
     let mut removed = false;
     for entry in disk.list(directory).map_err(Error::disk(directory))? {
         let Some(base) = segment::base_of(&entry.path) else {
+            indexed.extend(index::base_of(&entry.path));
             continue;
         };
         if base < end {
@@ -90,7 +129,7 @@ fn remove_segments_after(disk: &dyn Disk, directory: &Path, end: Offset) -> Resu
         disk.sync_dir(directory).map_err(Error::disk(directory))?;
     }
     bases.sort_unstable();
-    Ok(bases)
+    Ok((bases, indexed))
 }
 
 /// Deletes the segments whose events have all been trimmed, and returns the base offsets of the others. Any subset of

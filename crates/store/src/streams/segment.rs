@@ -11,9 +11,10 @@ use environment::{Disk, File};
 use machine::{Offset, TimeMs};
 
 use super::batch::{self, Header};
+use super::index::Index;
 use super::{Error, SegmentSpan, StreamOptions};
 use crate::format::{STREAM_SEGMENT, file_number};
-use crate::limits::{STREAM_INDEX_BYTES, STREAM_READ_BYTES};
+use crate::limits::STREAM_READ_BYTES;
 
 /// Size of the segment header.
 pub(super) const HEADER_BYTES: usize = 32;
@@ -29,7 +30,9 @@ pub(super) struct Segment {
     pub bytes: u64,
     /// Timestamp of the segment's latest event.
     pub last: TimeMs,
+    /// Only an outline of a few entries if the segment has an index file.
     pub index: Index,
+    pub has_index_file: bool,
 }
 
 impl Segment {
@@ -39,38 +42,6 @@ impl Segment {
             bytes: self.bytes,
             last: self.last,
         }
-    }
-}
-
-/// A sparse index of a segment's batches. Each entry has a base offset, a byte position, and the latest timestamp
-/// before that batch.
-#[derive(Default)]
-pub(super) struct Index(Vec<(Offset, u64, TimeMs)>);
-
-impl Index {
-    /// Adds a batch to the index if it is at least `STREAM_INDEX_BYTES` after the previous entry.
-    pub(super) fn record(&mut self, base: Offset, position: u64, latest: TimeMs) {
-        let previous = self.0.last();
-        if previous.is_none_or(|(_, last, _)| position >= last + STREAM_INDEX_BYTES) {
-            self.0.push((base, position, latest));
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns the base offset and byte position of the last indexed batch that starts at or before `offset`.
-    pub(super) fn find(&self, offset: Offset) -> Option<(Offset, u64)> {
-        let after = self.0.partition_point(|(base, ..)| *base <= offset);
-        after.checked_sub(1).map(|at| (self.0[at].0, self.0[at].1))
-    }
-
-    /// Returns the base offset of the last indexed batch that is preceded only by events older than `time`.
-    pub(super) fn near(&self, time: TimeMs) -> Option<Offset> {
-        let after = self.0.partition_point(|(.., latest)| *latest < time);
-        after.checked_sub(1).map(|at| self.0[at].0)
     }
 }
 
@@ -148,6 +119,7 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
         bytes: position,
         last,
         index,
+        has_index_file: false,
     };
     Ok((segment, next))
 }

@@ -12,9 +12,9 @@ use environment::Disk;
 use machine::Offset;
 
 use super::segment::Segment;
-use super::{Error, Streams};
+use super::{Error, Streams, index};
 
-/// The start and end offsets of the trimmed streams at one point in time.
+/// The offsets that local segments must cover at one point in time, for the streams that were trimmed or evicted.
 #[derive(Debug, Clone, Default)]
 pub struct Trimmed {
     extents: BTreeMap<String, (Offset, Offset)>,
@@ -118,9 +118,10 @@ impl Streams {
     /// durable.
     pub fn trimmed(&mut self) -> Trimmed {
         self.starts_changed = false;
-        let extents = self.starts.keys().filter_map(|stream| {
-            let extent = self.tails.get(stream)?.shared_stream.extent.read();
-            Some((stream.clone(), (extent.start, extent.end)))
+        let extents = self.tails.iter().filter_map(|(stream, tail)| {
+            let extent = tail.shared_stream.extent.read();
+            let start = extent.local_start();
+            (start > Offset(0)).then(|| (stream.clone(), (start, extent.end)))
         });
         Trimmed {
             extents: extents.collect(),
@@ -165,9 +166,10 @@ impl Streams {
             let mut extent = tail.shared_stream.extent.write();
             let gone = obsolete_count(&extent.segments, *start, *end);
             if gone > 0 {
-                removal
-                    .files
-                    .extend(extent.segments.drain(..gone).map(|segment| segment.path));
+                for segment in extent.segments.drain(..gone) {
+                    let index = segment.has_index_file.then(|| index::path(&segment.path));
+                    removal.files.extend(index.into_iter().chain([segment.path]));
+                }
                 removal.directories.insert(tail.directory.clone());
             }
         }

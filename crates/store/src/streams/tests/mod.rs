@@ -7,6 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use environment::channel::oneshot;
 
+mod index;
+mod tiering;
 mod trim;
 
 use super::*;
