@@ -98,6 +98,7 @@ impl World {
             bootstrap: false,
             founding_check: None,
             backup: None,
+            tiering: None,
             report_wait: None,
             zone: String::new(),
             named: false,
@@ -227,6 +228,8 @@ impl World {
         let entries = std::fs::read_dir(directory).expect("the stream's directory");
         let read = |entry: std::fs::DirEntry| {
             let name = entry.file_name().to_string_lossy().into_owned();
+            // Each node writes its index files at its own checkpoints.
+            name.strip_suffix(".segment")?;
             // A file may be removed while the directory is read.
             Some((name, std::fs::read(entry.path()).ok()?))
         };

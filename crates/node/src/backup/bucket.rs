@@ -129,6 +129,17 @@ impl Bucket {
         Ok(snapshots)
     }
 
+    /// Returns the lowest index that can be restored. Returns `None` if `history` has no snapshot yet, or if another
+    /// epoch still has one, because the indexes of two epochs are not comparable.
+    pub(crate) async fn oldest_restorable(&self, history: History) -> Result<Option<Index>, Error> {
+        for other in self.histories(history.cluster).await? {
+            if other != history && !self.snapshots(other).await?.is_empty() {
+                return Ok(None);
+            }
+        }
+        Ok(self.snapshots(history).await?.iter().map(|it| it.index).min())
+    }
+
     /// Returns the snapshot files, including those of unfinished uploads.
     pub(super) async fn snapshot_files(&self, history: History) -> Result<Vec<SnapshotName>, Error> {
         let directory = history.directory(SnapshotName::DIRECTORY);

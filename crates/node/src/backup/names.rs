@@ -60,7 +60,7 @@ pub struct History {
 }
 
 impl History {
-    pub(super) fn of(catalog: &Catalog) -> History {
+    pub(crate) fn of(catalog: &Catalog) -> History {
         History {
             cluster: catalog.cluster.id,
             epoch: Epoch::of(catalog),

@@ -83,6 +83,8 @@ pub struct Config {
     pub maintenance: MaintenanceOptions,
     /// The continuous backup, if it is enabled.
     pub backup: Option<crate::backup::Options>,
+    /// Tiered storage, if it is enabled.
+    pub tiering: Option<crate::tiering::Options>,
 }
 
 impl Config {

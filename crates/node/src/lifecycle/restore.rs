@@ -23,6 +23,7 @@ use crate::raft::lone_voter_record;
 use crate::storage::checkpoint::{MembersRow, node_rows};
 use crate::storage::error::StorageError;
 use crate::storage::repair::{Bundle, wait_for};
+use crate::tiering::Transfer;
 
 /// The reason that a backup could not be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +78,8 @@ pub struct RestoreOptions<'a> {
     pub keep_tokens: bool,
     /// Whether it starts with the default TLS settings instead of the old cluster's.
     pub reset_tls: bool,
+    /// The buckets between which offloaded segments are copied. They are required if there are such segments.
+    pub tiering: Option<&'a Transfer>,
 }
 
 /// Returns the catalog in a backup, without writing anything. Blocks.
@@ -195,6 +198,7 @@ pub(crate) async fn refound(
             "the restored rows do not match their digest".to_owned(),
         ));
     }
+    copy_offloaded(environment, &*backend, header.cluster, cluster, options.tiering).await?;
     let alone = BTreeMap::from([(node, String::new())]);
     let members = lone_voter_record(header.index, header.term, node, alone)
         .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))?;
@@ -220,6 +224,33 @@ pub(crate) async fn refound(
         rows: sums.rows,
         level,
     })
+}
+
+/// Copies the offloaded segments to the keys of the new cluster, which therefore shares no object with the old one.
+async fn copy_offloaded(
+    environment: &Environment,
+    backend: &dyn Backend,
+    old: ClusterId,
+    new: ClusterId,
+    transfer: Option<&Transfer>,
+) -> Result<(), RestoreError> {
+    let state = machine::tiering::State::load(&*backend.view())?;
+    let segments = state.stored().count();
+    let reason = match transfer {
+        _ if segments == 0 => return Ok(()),
+        Some(transfer) => match transfer.copy(environment, &state, old, new).await {
+            Ok(()) => return Ok(()),
+            Err(error) => format!(
+                "cannot copy the offloaded segments ({error}); check --tiering-url, and give the old cluster's bucket \
+                 with --source-tiering-url if it is a different one"
+            ),
+        },
+        None => format!(
+            "{segments} segments are offloaded to object storage; give the new cluster's bucket with --tiering-url, so \
+             that they can be copied"
+        ),
+    };
+    Err(RestoreError::Rejected(reason))
 }
 
 /// Applies the options of a restore to the old cluster's catalog at the entry `index`.

@@ -87,7 +87,8 @@ impl MembershipReconciler {
                 }
                 Some(member) if member.voter => continue,
                 Some(_) => {
-                    if planned || !caught_up.contains(node) || !is_promotable(catalog, *node) {
+                    let is_ready = caught_up.contains(node) && self.watch.state.tiering().may_vote(*node);
+                    if planned || !is_ready || !is_promotable(catalog, *node) {
                         continue;
                     }
                     // The node's attributes follow its registration in the log, and a new leader may not have applied

@@ -29,7 +29,9 @@ impl Duty for Members {
         let removed_after = removed_after(catalog);
         let dead = self.dead.observe(view.members, view.node, view.now, removed_after);
         let lives = |node: &NodeId| crate::raft::is_alive(view.members, view.node, *node);
-        let is_ready = |node: &NodeId| *node == view.node || lives(node) && view.caught_up.contains(node);
+        let may_vote = |node: &NodeId| catalog.voters.contains(node) || view.summary.tiering.may_vote(*node);
+        let is_current = |node: &NodeId| lives(node) && view.caught_up.contains(node);
+        let is_ready = |node: &NodeId| *node == view.node || is_current(node) && may_vote(node);
         let Some((change, record, roster)) = catalog.members_change() else {
             let autopilot = || without_dead(catalog, &dead).filter(|_| !removed_after.is_zero());
             return replacement(view, &gone, is_ready).or_else(autopilot);

@@ -121,6 +121,7 @@ impl Player {
         let Some(streams) = &mut self.streams else {
             return Ok((output, txn.into_events().collect()));
         };
+        streams.follow_settings(&self.machine);
         let appended = txn
             .append_events(self.machine.time(), streams)
             .and_then(|()| streams.flush());

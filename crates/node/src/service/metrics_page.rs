@@ -31,6 +31,12 @@ impl Observed {
         self.handle.metrics.node
     }
 
+    /// Returns the records of offloaded segments, as of the last applied entry.
+    #[must_use]
+    pub fn tiering(&self) -> Arc<machine::tiering::State> {
+        self.handle.applied_state.tiering()
+    }
+
     /// Returns the stage timestamps of a recent entry on this node.
     #[must_use]
     pub fn entry(&self, index: Index) -> EntryTimes {
@@ -49,6 +55,7 @@ impl Observed {
         self.maintenance_part(page);
         self.migrations_part(page);
         self.backup_part(page);
+        self.handle.tiering_metrics(page);
     }
 
     fn backup_part(&self, page: &mut Page) {

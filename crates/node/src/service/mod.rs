@@ -7,4 +7,6 @@ pub(crate) mod peer_calls;
 pub(crate) mod peer_server;
 mod problems;
 mod readiness;
+mod snapshots;
+mod tiering;
 mod topics;

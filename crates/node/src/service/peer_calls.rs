@@ -135,6 +135,7 @@ impl PeerCallHandler {
     }
 
     async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, CallFailure> {
+        let _request = self.maintenance.download_request();
         let header = self.maintenance.snapshot(at_least).await.map_err(CallFailure::new)?;
         let bytes = self.maintenance.bytes_of(&header).await;
         self.followers.snapshot_started(caller, header.index, bytes);

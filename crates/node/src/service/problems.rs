@@ -18,6 +18,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         let reported = state.cluster_reports.problems(period, now).into_iter();
         problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
     }
+    problems.extend(handle.tiering_problem(summary));
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
         problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);

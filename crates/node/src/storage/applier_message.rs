@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use environment::channel::oneshot;
-use machine::{Index, Scanned};
+use machine::{Index, Offset, Scanned};
 use store::snapshot::Header;
 use store::state::View;
 
@@ -28,6 +28,8 @@ pub enum ApplierMessage {
     ListingReleased,
     /// Requests a listing of the stream segments, which keeps them from being deleted.
     Listing(oneshot::Sender<Result<store::streams::Listing, StorageProblem>>),
+    /// Delete a stream's offloaded segments before the offset from the local disk, after the next checkpoint.
+    Evict(String, Offset, oneshot::Sender<()>),
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }

@@ -12,7 +12,7 @@ use machine::{
 use parking_lot::RwLock;
 use store::log::Record;
 use store::state::{Checkpoint, State, View, Written};
-use store::streams::{Listing, Removal, Streams, SyncJob};
+use store::streams::{Listing, Removal, StreamReader, Streams, SyncJob};
 use tracing::warn;
 
 use super::error::StorageError;
@@ -241,6 +241,13 @@ pub fn begin(
 pub fn remove(removal: Removal) {
     if let Err(error) = removal.run() {
         warn!(%error, "cannot delete the files of trimmed events; they still use disk space");
+    }
+}
+
+/// Writes the index files of closed segments. A failure is only logged, because the next checkpoint tries again.
+pub fn write_indexes(streams: &StreamReader) {
+    if let Err(error) = streams.write_indexes() {
+        warn!(%error, "cannot write the index of a stream segment; the next startup will read the whole segment");
     }
 }
 

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use environment::metrics::Counter;
-use machine::{ClusterId, Index, NodeId, ReadError, Scanned, Stop};
+use environment::{Environment, Instant};
+use machine::{ClusterId, Index, NodeId, Offset, ReadError, Scanned, Stop};
+use parking_lot::Mutex;
 use store::snapshot::Header;
 use tracing::{info, warn};
 
@@ -18,7 +19,7 @@ use super::error::{STOPPING, StorageError};
 use super::repair::{RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
-use crate::limits::{self, REBUILD_RETRY};
+use crate::limits::{self, REBUILD_RETRY, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::peer::Peers;
 use crate::peer::frames::Hello;
 use crate::peer::messages::Offer;
@@ -68,6 +69,8 @@ struct Shared {
     applied_state: Arc<AppliedState>,
     applier: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
+    /// The number of running requests for a snapshot or a chunk, and the time at which the last one ended.
+    downloads: Mutex<(usize, Option<Instant>)>,
     counts: MaintenanceCounts,
 }
 
@@ -96,6 +99,16 @@ impl Drop for SegmentHold {
     }
 }
 
+/// A guard that postpones the eviction of local segments. See [`Maintenance::is_serving_snapshot`].
+pub(crate) struct DownloadRequest<'a>(&'a Shared);
+
+impl Drop for DownloadRequest<'_> {
+    fn drop(&mut self) {
+        let mut downloads = self.0.downloads.lock();
+        *downloads = (downloads.0 - 1, Some(self.0.environment.clock.now()));
+    }
+}
+
 impl Maintenance {
     pub(crate) fn new(
         environment: &Environment,
@@ -115,6 +128,7 @@ impl Maintenance {
             applied_state: applied_state.clone(),
             applier,
             fetching: AtomicBool::new(false),
+            downloads: Mutex::default(),
             counts: MaintenanceCounts::default(),
         }))
     }
@@ -210,6 +224,26 @@ impl Maintenance {
         Ok(SegmentHold { listing, applier })
     }
 
+    /// Deletes a stream's offloaded segments before `before` from the local disk, once the next checkpoint is durable.
+    pub(crate) async fn evict(&self, stream: &str, before: Offset) -> Result<(), StorageError> {
+        let (done, wait) = oneshot::channel();
+        let message = ApplierMessage::Evict(stream.to_owned(), before, done);
+        self.0.applier.send(message).map_err(|_| StorageError::Stopping)?;
+        wait.await.map_err(|_| StorageError::Stopping)
+    }
+
+    /// Returns whether a member or a client may still be downloading a snapshot from this node.
+    pub(crate) fn is_serving_snapshot(&self) -> bool {
+        let (running, ended) = *self.0.downloads.lock();
+        running > 0 || ended.is_some_and(|at| self.0.environment.clock.now() < at + SNAPSHOT_CHUNK_TIMEOUT)
+    }
+
+    /// Marks a request that is part of the download of a snapshot, until the result is dropped.
+    pub(crate) fn download_request(&self) -> DownloadRequest<'_> {
+        self.0.downloads.lock().0 += 1;
+        DownloadRequest(&self.0)
+    }
+
     /// Returns a view of the rows at the next checkpoint, with the checkpoint's index.
     ///
     /// # Errors
@@ -274,6 +308,7 @@ impl Maintenance {
     /// # Errors
     /// Returns a message for the requesting peer.
     pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, StorageError> {
+        let _request = self.download_request();
         let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot read", move || snapshot_store.read(&request)).await
     }

@@ -69,6 +69,7 @@ impl From<streams::Error> for StorageProblem {
         match &error {
             streams::Error::Disk { .. }
             | streams::Error::Trimmed { .. }
+            | streams::Error::Offloaded(_)
             | streams::Error::Format(format::Error::Disk { .. } | format::Error::Newer { .. }) => {
                 StorageProblem::Failed(error.to_string())
             }

@@ -41,6 +41,9 @@ use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
 use crate::streams::retention::{Retention, Trims};
 use crate::tables::{backfill, timers};
+use crate::tiering::eviction_task::Evictor;
+use crate::tiering::offload_task::Offloader;
+use crate::tiering::{readiness_task, until_stopped};
 
 /// The parts of a node's configuration that its tasks act on.
 pub struct TaskConfig {
@@ -87,6 +90,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 
     start_leader_tasks(node, config.options, config.retention);
     start_migration_tasks(node);
+    start_tiering_tasks(node, config.backup.as_ref());
     start_backup_tasks(node, config.backup);
 }
 
@@ -186,6 +190,38 @@ fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
         disk_space: node.disk_space.clone(),
     };
     uploader.start();
+}
+
+fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
+    let (environment, tier) = (node.leader.environment(), &node.tier);
+    // A node that no longer has a bucket must withdraw its report.
+    if tier.options().is_some() || !node.applied_state.tiering().ready.is_empty() {
+        let task = readiness_task::run(watch(node), proposer(node), tier.clone());
+        environment.spawn("tiering readiness", until_stopped(watch(node), task));
+    }
+    let Some(options) = tier.options().cloned() else {
+        return;
+    };
+    let evictor = Evictor {
+        tier: tier.clone(),
+        watch: watch(node),
+        maintenance: node.maintenance.clone(),
+        disk_space: node.disk_space.clone(),
+    };
+    environment.spawn("tiering eviction", until_stopped(watch(node), evictor.run()));
+    let offloader = Offloader {
+        tier: tier.clone(),
+        options,
+        watch: watch(node),
+        gate: gate(node),
+        clocks: node.clocks.clone(),
+        commands: node.clone(),
+        lifecycle: node.maintenance.lifecycle().clone(),
+        backup: backup.map(|options| Bucket::new(environment, options.store.clone())),
+    };
+    spawn_on_leader(node, "offloading", move || {
+        until_stopped(offloader.watch.clone(), offloader.run())
+    });
 }
 
 /// Starts the tasks with which the leader makes decisions for the whole cluster.

@@ -219,6 +219,7 @@ impl World {
             maintenance: self.maintenance,
             retention: Default::default(),
             backup: None,
+            tiering: None,
         };
         (self.configure)(&mut config);
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());

@@ -45,14 +45,8 @@ pub(super) async fn run(
 ) -> Result<Reached, Error> {
     let plan = request.plan;
     let mut player = Player::with_state(request.registry, State::open(backend, StateOptions::default()))?;
-    let (ends, starts) = (player.machine.streams(), player.machine.stream_starts());
-    player.streams = Some(Streams::open(
-        bucket.environment(),
-        directory,
-        StreamOptions::default(),
-        ends,
-        starts,
-    )?);
+    let (environment, options) = (bucket.environment(), StreamOptions::default());
+    player.streams = Some(Streams::open_for(environment, directory, options, &player.machine)?);
     player.skip(skips);
     let mut replay = RollForward {
         player,

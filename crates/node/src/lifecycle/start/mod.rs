@@ -47,6 +47,7 @@ use crate::storage::maintenance::Maintenance;
 use crate::storage::repair::OpenBackend;
 use crate::storage::snapshots::StorageProblem;
 use crate::tasks::{self, TaskConfig};
+use crate::tiering::Tier;
 
 /// The components that exist once the applier is running.
 struct Applying {
@@ -267,11 +268,17 @@ fn start_handle(
     disk_space: DiskSpace,
 ) -> Arc<Handle> {
     let (environment, peers) = (leader.environment(), leader.peers());
+    let tier = Tier::new(
+        environment,
+        peers.cluster(),
+        config.tiering.clone(),
+        applying.streams.clone(),
+    );
     let readers = Readers::start(
         environment,
         &applying.shared,
         &config.registry,
-        &applying.streams,
+        &tier,
         applying.maintenance.lifecycle(),
         applied_state,
         &applying.clocks,
@@ -312,6 +319,7 @@ fn start_handle(
         fitness: Fitness::default(),
         registry: config.registry.clone(),
         draining: Default::default(),
+        tier,
         backup: (config.backup.as_ref()).map(|options| {
             Arc::new(BackupProgress::new(
                 options.destination.clone(),

@@ -378,19 +378,14 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
         let message = report_log_damage(&config.data, &reason);
         return Err(OpenError::Other(StartError::LogTruncated(message)));
     }
-    let streams = Streams::open(
-        environment,
-        &config.data.join("streams"),
-        config.streams,
-        machine.streams(),
-        machine.stream_starts(),
-    )
-    .map_err(|error| match error {
+    let streams = Streams::open_for(environment, &config.data.join("streams"), config.streams, &machine);
+    let streams = streams.map_err(|error| match error {
         streams::Error::Damaged { .. } | streams::Error::Short { .. } => OpenError::Damaged(error.to_string()),
         // A segment with a corrupt header cannot be distinguished from a file that is not a segment.
         streams::Error::Format(store::format::Error::Unreadable { .. }) => OpenError::Damaged(error.to_string()),
         streams::Error::Format(_)
         | streams::Error::Trimmed { .. }
+        | streams::Error::Offloaded(_)
         | streams::Error::Name(_)
         | streams::Error::Order { .. }
         | streams::Error::Disk { .. } => other(error),

@@ -63,6 +63,7 @@ async fn start(directory: &Path) -> Node {
         bootstrap: false,
         founding_check: None,
         backup: None,
+        tiering: None,
         report_wait: None,
         zone: String::new(),
         named: false,

@@ -19,13 +19,19 @@ impl Reader {
         let (mut page, reads) = read.map_err(|error| ReadError::Unavailable(error.to_string()))?;
         let sizes = page.chunks.iter().map(|(key, chunk)| TopicPage::bytes_of(key, chunk));
         let mut bytes_left = TOPIC_PAGE_BYTES.saturating_sub(sizes.sum());
+        let mut has_records = false;
         for read in reads {
             if bytes_left == 0 {
                 break;
             }
-            let Some((from, batches)) = self.whole_batches(&read.stream, read.offsets, bytes_left)? else {
-                continue;
+            let (from, batches) = match self.whole_batches(&read.stream, read.offsets, bytes_left) {
+                Ok(Some(found)) => found,
+                Ok(None) => continue,
+                // A later page has this partition, so that one page does not wait for a download per partition.
+                Err(_) if has_records && self.missed.take().is_some() => break,
+                Err(error) => return Err(error),
             };
+            has_records |= !batches.is_empty();
             let chunk = Chunk::Batches {
                 from,
                 batches,

@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::Context;
 use client::wire::SnapshotRecord;
 use environment::{Disk, Environment};
+use machine::tiering::KEY_PREFIX;
 use store::snapshot::{Reader, SNAPSHOT_FILE, STREAMS_DIRECTORY};
+use store::streams::tiering::BlockRef;
 use store::{durable, streams};
 
 use crate::cli::connection::{ClusterFlags, Probe};
@@ -137,6 +139,7 @@ fn local_path(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
         [STREAMS_DIRECTORY, stream, segment] if plain(stream) && plain(segment) => {
             Ok(to.join(STREAMS_DIRECTORY).join(stream).join(segment))
         }
+        [KEY_PREFIX, cluster, stream, block] if [cluster, stream, block].into_iter().all(plain) => Ok(to.join(name)),
         _ => anyhow::bail!("the node listed the file {name:?}, which is not a valid snapshot file name"),
     }
 }
@@ -145,7 +148,18 @@ fn local_path(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
 pub(super) fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
     let reader = Reader::open(disk, &to.join(SNAPSHOT_FILE))?;
     let header = reader.header().clone();
-    let sums = reader.rows(|_, _, _| Ok::<(), store::snapshot::Error>(()))?;
+    let mut tiering = machine::tiering::State::default();
+    let sums = reader.rows(|table, key, row| anyhow::Ok(tiering.load_row(table, &key, &row)?))?;
+    for block in tiering.stored().flat_map(BlockRef::all) {
+        let (key, bytes) = (block.key(header.cluster), block.block().bytes as usize);
+        let object = disk
+            .open(&local_path(to, &key)?)
+            .and_then(|file| file.read_vec_at(bytes, 0));
+        if !object.is_ok_and(|object| block.matches(&object)) {
+            let what = format!("the copy of the offloaded object {key} is missing or damaged");
+            return Err(CliError::failed(what, "Run the backup again.").into());
+        }
+    }
     let absent = streams::missing(disk, &to.join(STREAMS_DIRECTORY), &header.streams)?;
     if let Some((stream, segment)) = absent.first() {
         let offset = segment.base;
@@ -173,6 +187,7 @@ mod tests {
             "streams/a/../../x",
             "streams/a/.x",
             "streams/a",
+            "tiered/../../x",
         ] {
             assert!(local_path(to, wrong).is_err(), "{wrong:?}");
         }

@@ -89,6 +89,8 @@ fn effect_if_unset(name: &str) -> &'static str {
         Some(Setting::RemoveDeadSeconds) => "dead voters are not removed",
         Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
         Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
+        Some(Setting::StreamSegmentBytes) => "segments have 64 MiB",
+        Some(Setting::StreamLocalRetainBytes | Setting::StreamLocalRetainHours) => "no local limit",
         None => "not set",
     }
 }

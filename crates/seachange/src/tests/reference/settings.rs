@@ -18,6 +18,7 @@ const NODE_SECTIONS: &Sections = &[
     ),
     ("logging", "log slow-command-ms trace- otlp-"),
     ("backup", "backup-"),
+    ("tiering", "tiering-"),
     (
         "storage",
         "cache- log-segment- log-keep- snapshot- replay- scrub- disk- stream-",
@@ -25,7 +26,11 @@ const NODE_SECTIONS: &Sections = &[
 ];
 
 /// The remaining settings are in the table "other".
-const CLUSTER_SECTIONS: &Sections = &[("overrides", "stream- snapshot- scan-"), ("quotas", "principal-")];
+const CLUSTER_SECTIONS: &Sections = &[
+    ("tiering", "stream-local- stream-segment-"),
+    ("overrides", "stream- snapshot- scan-"),
+    ("quotas", "principal-"),
+];
 
 /// Formats a range in the syntax of the settings' values.
 fn range_text(range: &RangeInclusive<u64>, unit: &str) -> String {

@@ -4,6 +4,7 @@ mod point_in_time;
 mod security;
 mod staging;
 mod survivor;
+mod tiering;
 
 use std::path::PathBuf;
 
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 
 use self::point_in_time::TargetFlags;
 use self::staging::Staging;
+use self::tiering::TieringFlags;
 use super::source::{self, BucketFlags};
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
@@ -62,6 +64,8 @@ pub struct Arguments {
     /// Continue if the replay produces a different digest than production recorded
     #[arg(long)]
     pub ignore_digests: bool,
+    #[command(flatten)]
+    pub tiering: TieringFlags,
 }
 
 impl Arguments {
@@ -70,7 +74,11 @@ impl Arguments {
     /// # Errors
     /// The backup is damaged, the directory is not empty, or the disk failed.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let options = self.options();
+        let transfer = self.tiering.open(&self.from)?;
+        let options = RestoreOptions {
+            tiering: transfer.as_ref(),
+            ..self.options()
+        };
         let failed = |error| CliError::failed(format!("cannot restore: {error}"), "");
         let stage = || Staging::create(&*environment.disk, &self.from, &self.data);
         Staging::require_empty(&self.data)?;
@@ -104,7 +112,7 @@ impl Arguments {
             output::progress("The source is paused, so the new cluster also waits for `seachange resume`.");
         }
         let restored = node::restore(&environment, backend, &from, &self.data, options).await;
-        let restored = restored.map_err(failed)?;
+        let restored = restored.map_err(failed).inspect_err(|_| staging.discard_data())?;
         drop(staging);
         self.finish(
             &environment,
@@ -119,6 +127,7 @@ impl Arguments {
             name: "restored",
             keep_tokens: self.keep_tokens,
             reset_tls: self.reset_tls,
+            tiering: None,
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
+use machine::tiering::KEY_PREFIX;
 use machine::{Cluster, ReadError, Recover};
 
 use crate::cli::exit::CliError;
@@ -93,7 +94,8 @@ async fn take_snapshot(environment: &Environment, node: &dyn Cluster, to: &Path)
             created => break created.context("cannot take a snapshot of the node's copy")?,
         }
     };
-    for file in &snapshot.files {
+    // The copy has no access to the bucket, because it must not change the old cluster's objects. The restore reads them.
+    for file in snapshot.files.iter().filter(|file| !file.name.starts_with(KEY_PREFIX)) {
         let read_chunk = async |at| Ok(node.snapshot_chunk(snapshot.index, file.name.clone(), at).await?);
         take::copy(&*environment.disk, to, &file.name, file.bytes, read_chunk).await?;
     }

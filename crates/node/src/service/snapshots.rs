@@ -1,0 +1,37 @@
+//! Serves the files of a snapshot to `seachange backup`.
+
+use machine::{Index, ReadError, SnapshotListing};
+
+use super::handle::Handle;
+use crate::storage::snapshots::{self, ChunkRequest};
+
+impl Handle {
+    pub(super) async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {
+        let _request = self.maintenance.download_request();
+        let header = self.maintenance.snapshot(self.fresh().await?).await?;
+        let snapshot_store = self.maintenance.snapshot_store().clone();
+        let offloaded = self.offloaded_files(header.index).await?;
+        let listing = move || snapshot_store.listing(&header);
+        let mut listing = self.maintenance.work("snapshot list", listing).await?;
+        listing.files.extend(offloaded);
+        Ok(listing)
+    }
+
+    pub(super) async fn read_snapshot_chunk(
+        &self,
+        index: Index,
+        file: &str,
+        from: u64,
+    ) -> Result<bytes::Bytes, ReadError> {
+        if file.starts_with(machine::tiering::KEY_PREFIX) {
+            return self.read_offloaded_chunk(file, from).await;
+        }
+        let segment = snapshots::segment_of(file).ok_or_else(|| {
+            ReadError::UnknownSnapshot(format!(
+                "the snapshot has no file {file:?}: use a name from the snapshot's listing"
+            ))
+        })?;
+        let chunk = ChunkRequest { index, segment, from };
+        self.maintenance.read_for_client(chunk).await
+    }
+}

@@ -1,0 +1,119 @@
+//! Access to one cluster's objects. Every operation has a timeout, and every download is verified.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::channel::oneshot;
+use environment::objects::{ObjectError, ObjectStore};
+use environment::{Environment, timeout};
+use machine::ClusterId;
+use machine::tiering::KEY_PREFIX;
+use store::streams::tiering::BlockRef;
+
+use super::Error;
+
+/// The timeout for the transfer of one block.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout of a probe. It is short, because it determines how soon an outage is reported.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of times that an upload writes and reads back a block before it fails.
+const STORE_ATTEMPTS: usize = 3;
+const PROBE_CONTENTS: &[u8] = b"SEAPROB\n";
+
+/// The part of a bucket that belongs to one cluster. No other key can be addressed through it.
+#[derive(Clone)]
+pub(super) struct Bucket {
+    pub store: Arc<dyn ObjectStore>,
+    pub environment: Environment,
+    pub cluster: ClusterId,
+}
+
+impl Bucket {
+    async fn run<T>(
+        &self,
+        key: &str,
+        limit: Duration,
+        operation: impl Future<Output = Result<T, ObjectError>> + Send,
+    ) -> Result<T, Error> {
+        let timed_out = |_| ObjectError::Unavailable(format!("no response within {} s", limit.as_secs()));
+        let result = timeout(&self.environment, limit, operation).await.map_err(timed_out);
+        let key = key.to_owned();
+        result.flatten().map_err(|error| Error::Object { key, error })
+    }
+
+    /// Runs blocking work on a separate thread.
+    pub async fn work<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let (done, wait) = oneshot::channel();
+        self.environment.spawn_worker("tiering", async move {
+            // The caller may have stopped waiting.
+            done.send(work()).ok();
+        });
+        wait.await.map_err(|_| Error::failed("the worker thread stopped"))
+    }
+
+    /// Downloads a block, and verifies its SHA-256.
+    pub async fn get(&self, block: &BlockRef) -> Result<Vec<u8>, Error> {
+        let (key, expected) = (block.key(self.cluster), block.block().bytes);
+        let download = async {
+            let (mut download, mut object) = (self.store.download(&key).await?, Vec::new());
+            // The size is a hint, so an allocation that fails is repeated in smaller steps.
+            object.try_reserve_exact(expected as usize).ok();
+            while object.len() as u64 <= expected
+                && let Some(chunk) = download.read().await?
+            {
+                object.extend(chunk);
+            }
+            Ok(object)
+        };
+        let (object, block) = (self.run(&key, TRANSFER_TIMEOUT, download).await?, block.clone());
+        let verified = self.work(move || block.matches(&object).then_some(object)).await?;
+        verified.ok_or_else(|| Error::Object {
+            key,
+            error: ObjectError::Damaged("its SHA-256 differs from the recorded one".to_owned()),
+        })
+    }
+
+    /// Writes a block, and verifies it by reading it back.
+    pub async fn store(&self, block: &BlockRef, object: Vec<u8>) -> Result<(), Error> {
+        let (key, mut attempts) = (block.key(self.cluster), 0);
+        loop {
+            attempts += 1;
+            let result = match self
+                .run(&key, TRANSFER_TIMEOUT, self.store.put(&key, object.clone()))
+                .await
+            {
+                Ok(()) => self.get(block).await.map(drop),
+                failed => failed,
+            };
+            if result.is_ok() || attempts == STORE_ATTEMPTS {
+                return result;
+            }
+        }
+    }
+
+    pub async fn delete(&self, block: &BlockRef) -> Result<(), Error> {
+        let key = block.key(self.cluster);
+        self.run(&key, TRANSFER_TIMEOUT, self.store.delete(&key)).await
+    }
+
+    /// Checks that a block exists and can be decrypted. Reads only its start.
+    pub async fn probe_block(&self, block: &BlockRef) -> Result<(), Error> {
+        let key = block.key(self.cluster);
+        self.run(&key, PROBE_TIMEOUT, self.store.download(&key)).await.map(drop)
+    }
+
+    /// Checks that an object can be written and read. `name` is unique to this node, whose key file may differ from
+    /// those of the other nodes during a rotation.
+    pub async fn probe_access(&self, name: &str) -> Result<(), Error> {
+        let key = format!("{KEY_PREFIX}/{}/_probes/{name}", self.cluster.name());
+        let probe = async {
+            match self.store.download(&key).await {
+                Err(error) if !matches!(error, ObjectError::Unavailable(_)) => {}
+                read => return read.map(drop),
+            }
+            self.store.put(&key, PROBE_CONTENTS.to_vec()).await?;
+            self.store.download(&key).await.map(drop)
+        };
+        self.run(&key, PROBE_TIMEOUT, probe).await
+    }
+}

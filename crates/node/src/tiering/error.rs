@@ -1,0 +1,45 @@
+use environment::objects::ObjectError;
+
+/// A failure to offload, read or delete a segment.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// An operation on an object failed.
+    #[error("{key}: {}", describe(error))]
+    Object { key: String, error: ObjectError },
+    #[error("this node has no --tiering-url")]
+    NotConfigured,
+    /// A local segment is corrupt.
+    #[error("{0}")]
+    LocalDamage(String),
+    /// Any other failure, which a retry may overcome.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl Error {
+    /// Returns whether the bucket responded, but did not have the expected contents.
+    pub(super) fn is_wrong_contents(&self) -> bool {
+        matches!(self, Error::Object { error, .. } if !matches!(error, ObjectError::Unavailable(_)))
+    }
+
+    pub(super) fn failed(error: impl ToString) -> Error {
+        Error::Failed(error.to_string())
+    }
+}
+
+fn describe(error: &ObjectError) -> String {
+    match error {
+        ObjectError::NoMatchingKey => "the object is encrypted, and --tiering-key-file has no key for it".to_owned(),
+        ObjectError::NotFound | ObjectError::Damaged(_) | ObjectError::Unavailable(_) => error.to_string(),
+    }
+}
+
+impl From<store::streams::Error> for Error {
+    fn from(error: store::streams::Error) -> Error {
+        use crate::storage::snapshots::StorageProblem;
+        match StorageProblem::from(error) {
+            StorageProblem::Damaged(reason) => Error::LocalDamage(reason),
+            StorageProblem::LogDamaged(reason) | StorageProblem::Failed(reason) => Error::Failed(reason),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Tiered storage: moves closed segments to a bucket, reads them back, and deletes them when they are no longer needed.
+//!
+//! The log decides which objects exist (see [`machine::tiering`]). The leader uploads and deletes objects, and each node
+//! decides for itself when to delete its local copies.
+
+mod bucket;
+mod error;
+pub(crate) mod eviction_task;
+mod loader;
+pub(crate) mod offload_task;
+pub(crate) mod readiness_task;
+mod status;
+mod transfer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::objects::ObjectStore;
+
+pub use error::Error;
+pub(crate) use loader::Tier;
+pub use transfer::{Transfer, offloaded_in_snapshot};
+
+use crate::background::StateWatch;
+
+/// The size at which a segment continues in a new object. A read downloads whole objects.
+pub const BLOCK_BYTES: u64 = 4 << 20;
+
+/// The configuration of tiered storage on one node.
+#[derive(Clone)]
+pub struct Options {
+    pub store: Arc<dyn ObjectStore>,
+    /// The maximum size of the downloaded blocks that are cached in memory.
+    pub cache_bytes: u64,
+    /// See [`BLOCK_BYTES`].
+    pub block_bytes: u64,
+    /// The minimum time between the retirement of an upload and the deletion of its objects.
+    pub deletion_delay: Duration,
+}
+
+/// Cancels `task` when the node stops, because a request in progress would keep the node's files open.
+pub(crate) async fn until_stopped(watch: StateWatch, task: impl Future<Output = ()>) {
+    futures::future::select(std::pin::pin!(watch.state.stop.closed()), Box::pin(task)).await;
+}

@@ -1,0 +1,63 @@
+//! Probes the bucket, and reports through the log whether this node can read it.
+
+use std::time::Duration;
+
+use machine::tiering::{Report, State};
+use machine::{Body, Feature, Index, NodeId};
+use store::streams::tiering::BlockRef;
+use tracing::warn;
+
+use super::status::Activity;
+use super::{Error, Tier};
+use crate::background::{Proposer, StateWatch};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The interval after a failure or a report.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
+    let node = proposer.node();
+    while watch.changed().await {
+        let summary = watch.state.summary();
+        // The state may be stale until the node has caught up.
+        let is_current = watch.state.started.get() > Index(0) && summary.catalog.cluster.nodes.contains_key(&node);
+        if !is_current || !summary.catalog.has(Feature::TieredStorage) {
+            continue;
+        }
+        let was_ready = summary.tiering.ready.contains(&node);
+        let probed = probe(&tier, &summary.tiering, node).await;
+        let is_ready = match &probed {
+            Ok(()) => true,
+            Err(Error::NotConfigured) if !was_ready => return,
+            Err(Error::NotConfigured) => false,
+            // An outage does not withdraw the report. Otherwise, a voter that died during it would block all uploads.
+            Err(error) => was_ready && !error.is_wrong_contents(),
+        };
+        tier.status().record(Activity::Probe, &probed);
+        if is_ready != was_ready {
+            let report = Body::ReportTiering(Report { node, is_ready });
+            if let Err(error) = proposer.propose(report).await {
+                warn!(%error, "cannot report this node's access to tiered storage yet");
+            }
+        }
+        tier.retry_failed_read(&summary.tiering).await;
+        let is_settled = probed.is_ok() && was_ready && !tier.status().is_failing(Activity::Read);
+        watch.pause(if is_settled { INTERVAL } else { RETRY_INTERVAL }).await;
+    }
+}
+
+/// Reads an object that the cluster has stored, which shows that this node has the same bucket and key. The oldest
+/// object is tried too, so that one lost object does not stop all uploads.
+async fn probe(tier: &Tier, state: &State, node: NodeId) -> Result<(), Error> {
+    let bucket = tier.bucket()?;
+    let newest = state.stored().max_by_key(|segment| segment.upload);
+    let oldest = state.stored().min_by_key(|segment| segment.upload);
+    let [newest, oldest] = [newest, oldest].map(|segment| BlockRef::new(segment?.clone(), 0));
+    let Some((newest, oldest)) = newest.zip(oldest) else {
+        return bucket.probe_access(&node.to_string()).await;
+    };
+    match bucket.probe_block(&newest).await {
+        Err(error) if error.is_wrong_contents() => bucket.probe_block(&oldest).await.map_err(|_| error),
+        probed => probed,
+    }
+}

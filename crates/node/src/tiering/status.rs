@@ -1,0 +1,76 @@
+//! The failures and counters of tiered storage on one node.
+
+use std::collections::BTreeMap;
+
+use environment::metrics::Counter;
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use super::Error;
+
+/// An activity whose last failure is reported until it succeeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Activity {
+    Probe,
+    Read,
+    Upload,
+    Evict,
+    Delete,
+}
+
+impl Activity {
+    fn description(self) -> &'static str {
+        match self {
+            Activity::Probe => "access the bucket of tiered storage",
+            Activity::Read => "read an offloaded segment",
+            Activity::Upload => "offload a segment",
+            Activity::Evict => "verify an offloaded segment, and therefore retains its local copy",
+            Activity::Delete => "delete a trimmed segment from the bucket",
+        }
+    }
+
+    /// Returns whether only the leader performs the activity.
+    fn is_for_leader(self) -> bool {
+        matches!(self, Activity::Upload | Activity::Delete)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Status {
+    errors: Mutex<BTreeMap<Activity, String>>,
+    pub uploaded_bytes: Counter,
+    pub downloaded_bytes: Counter,
+    pub failures: Counter,
+}
+
+impl Status {
+    /// Records the result of an activity. Logs a failure unless the previous attempt failed in the same way.
+    pub fn record<T>(&self, activity: Activity, result: &Result<T, Error>) {
+        let what = activity.description();
+        match result {
+            Ok(_) if self.errors.lock().remove(&activity).is_some() => info!(what, "tiered storage has recovered"),
+            Ok(_) => {}
+            Err(error) => {
+                self.failures.increment();
+                let text = error.to_string();
+                if self.errors.lock().insert(activity, text.clone()).as_ref() != Some(&text) {
+                    warn!(what, %error, "an operation of tiered storage failed");
+                }
+            }
+        }
+    }
+
+    pub fn is_failing(&self, activity: Activity) -> bool {
+        self.errors.lock().contains_key(&activity)
+    }
+
+    /// Describes the first activity that is failing, as a clause that follows the node's name.
+    pub fn failure(&self, is_leader: bool) -> Option<String> {
+        let errors = self.errors.lock();
+        let mut current = errors
+            .iter()
+            .filter(|(activity, _)| is_leader || !activity.is_for_leader());
+        let (activity, error) = current.next()?;
+        Some(format!("cannot {}: {error}", activity.description()))
+    }
+}
