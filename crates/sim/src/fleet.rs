@@ -48,6 +48,8 @@ pub struct Observed {
     pub cluster: Option<Arc<dyn Cluster>>,
     /// The node's log, once it is serving.
     pub log: Option<Log>,
+    /// The node's monitoring handle, once it is serving.
+    pub node: Option<Arc<node::Observed>>,
     /// The number of times that the process has started serving, including internal restarts.
     pub starts: u64,
     /// The reason that the process exited, if it has.
@@ -137,6 +139,8 @@ pub struct Fleet {
     pub serves_kafka: bool,
     /// The destination of the first cluster's backup, if it has one.
     pub bucket: Option<SimBucket>,
+    /// The bucket of tiered storage, if the script enables it. Both clusters use it.
+    pub tier: Option<SimBucket>,
     /// The native applications that every node links.
     pub native: Vec<NativeApplication>,
     /// The machines, ordered by number. Invariant: machine `n` is at index `n - 1`.
@@ -172,6 +176,7 @@ impl Fleet {
                 bucket.state().objects.insert(FOREIGN_OBJECT.to_owned(), Vec::new());
                 bucket
             }),
+            tier: script.tiering.then(|| SimBucket::new(Rng::new(script.seed, "tier"))),
             native: crate::workloads::native_applications(&script.workloads),
         })
     }
@@ -202,7 +207,7 @@ impl Fleet {
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
-        let bucket = self.bucket.clone();
+        let (bucket, tier) = (self.bucket.clone(), self.tier.clone());
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
@@ -225,6 +230,13 @@ impl Fleet {
                 snapshot_interval: Duration::from_secs(12),
                 snapshot_log_bytes_min: 32 << 10,
             });
+        // The cache is small, so that most reads of old events reach the bucket.
+        let tiering = tier.map(|bucket| node::tiering::Options {
+            store: bucket.client(Host(number), &incarnation.environment),
+            cache_bytes: 2 << 10,
+            block_bytes: 4 << 10,
+            deletion_delay: Duration::from_secs(3),
+        });
         let process = process(
             Settings {
                 config: machine.config.clone(),
@@ -234,6 +246,7 @@ impl Fleet {
                 native,
                 level_max,
                 backup,
+                tiering,
             },
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),
@@ -418,6 +431,12 @@ impl Machine {
         self.observed.lock().cluster.clone()
     }
 
+    /// Returns the node's records of offloaded segments, if it is serving.
+    #[must_use]
+    pub fn tiering(&self) -> Option<Arc<machine::tiering::State>> {
+        self.observed.lock().node.as_ref().map(|node| node.tiering())
+    }
+
     /// Returns the node's status, if it is serving.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
@@ -506,6 +525,7 @@ async fn process(
         let mut observed = show.lock();
         observed.cluster = Some(assembled.node().cluster());
         observed.log = Some(assembled.node().log());
+        observed.node = Some(assembled.node().observed());
         observed.starts += 1;
         // An entry can fail while the node is still starting. That failure always ends the process.
         observed.error_codes.retain(|code| code == node::log_code::ENTRY_FAILED);

@@ -24,6 +24,10 @@ pub struct Consumed {
     pub events: Vec<EventRecord>,
     /// The last offset whose commit was acknowledged.
     pub committed: u64,
+    /// The highest offset to which the operator has tried to trim the stream.
+    pub trimmed: u64,
+    /// The description of a wrong result that a later read of the same events returned.
+    pub misread: Option<String>,
 }
 
 /// Returns a task that reads the stream until its process ends.

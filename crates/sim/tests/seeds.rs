@@ -54,6 +54,17 @@ fn backups_restore_production_states() {
 }
 
 #[test]
+fn offloaded_events_survive_faults() {
+    const TIERING_SEEDS: [u64; 3] = [1, 2, 5];
+    let scripts = TIERING_SEEDS.map(|seed| Suite::Tiering.plan(seed));
+    for (seed, report) in TIERING_SEEDS.into_iter().zip(run_all(&scripts).expect("runs")) {
+        if let Some(violation) = report.violation {
+            panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite tiering --seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn identical_nodes_form_one_cluster() {
     let scripts = [1, 2, 3, 4].map(|seed| Suite::Founding.plan(seed));
     let shapes = scripts.each_ref().map(|script| (script.nodes, script.founders));

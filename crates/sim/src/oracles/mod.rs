@@ -9,6 +9,7 @@ pub mod logged_errors;
 pub mod one_cluster;
 pub mod sessions;
 pub mod staleness;
+pub mod tiering;
 pub mod watch;
 
 use std::fmt;

@@ -8,7 +8,12 @@ pub(super) fn plan(seed: u64) -> Script {
     let general = recoveries::plan(seed).or_else(|| episodes::plan(seed));
     let mut script = general.unwrap_or_else(|| of_one_cluster(seed));
     script.backup = true;
-    let mut rng = Rng::new(seed, "bucket faults");
+    add_bucket_faults(&mut script);
+    script
+}
+
+pub(super) fn add_bucket_faults(script: &mut Script) {
+    let mut rng = Rng::new(script.seed, "bucket faults");
     for _ in 0..rng.between(0, 5) {
         let action = if rng.per_mille(200) {
             Action::CutBucket(NodeSelector::Leader)
@@ -18,5 +23,4 @@ pub(super) fn plan(seed: u64) -> Script {
         let delayed = Action::After(rng.between(1, 12_000) * MILLISECOND, Box::new(action));
         script.statements.insert(0, Statement::Now(delayed));
     }
-    script
 }

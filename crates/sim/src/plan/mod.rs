@@ -11,6 +11,7 @@ mod founding;
 mod migrations;
 mod recoveries;
 mod takeovers;
+mod tiering;
 
 use machine::LEVEL_MAX;
 
@@ -30,6 +31,8 @@ pub enum Suite {
     Backup,
     /// Nodes with identical configuration that found a cluster under faults, and then lose their disks
     Founding,
+    /// The general plans, with small segments that are offloaded to a faulty bucket
+    Tiering,
 }
 
 impl Suite {
@@ -41,6 +44,7 @@ impl Suite {
             Suite::Migration => migrations::plan(seed),
             Suite::Backup => backups::plan(seed),
             Suite::Founding => founding::plan(seed),
+            Suite::Tiering => tiering::plan(seed),
         }
     }
 }
@@ -151,6 +155,7 @@ impl Plan {
             workloads: crate::workloads::draw(seed, second_nodes > 0),
             sizes,
             backup: false,
+            tiering: false,
             statements: statements.collect(),
         }
     }
@@ -323,7 +328,7 @@ mod tests {
     #[test]
     fn plan_is_deterministic_and_round_trips() {
         for seed in 1..200 {
-            for suite in [Suite::General, Suite::Migration, Suite::Backup] {
+            for suite in [Suite::General, Suite::Migration, Suite::Backup, Suite::Tiering] {
                 let script = suite.plan(seed);
                 assert_eq!(script, suite.plan(seed));
                 let read: Script = script.to_string().parse().expect("a script");

@@ -220,6 +220,7 @@ impl Run {
 
     fn trim(&self) -> Option<()> {
         let (operator, before) = (self.operator.clone(), self.consumed.lock().committed);
+        self.consumed.lock().trimmed = before;
         self.operate(async move { Ok(operator.admin().trim_stream(TRANSFERS, before).await.map(drop)?) })
     }
 

@@ -10,13 +10,14 @@ use machine::{ClusterId, Index, StateDigest, TimeMs};
 use node::RestoreOptions;
 use node::backup::restore::{Plan, Request, Target, restore, verify};
 use node::backup::{Bucket, Error, Inventory};
+use node::tiering::Transfer;
 use store::state::Backend;
 
 use super::final_checks::SETTLE_MAX;
 use super::{OPERATOR, Run};
 use crate::fleet::{BACKUP_RETENTION, FIRST, FOREIGN_OBJECT};
 use crate::oracles::watch::Finding;
-use crate::world::{BucketFault, Host, JournalBackend, SimBucket};
+use crate::world::{BucketFault, BucketState, Host, JournalBackend, SimBucket};
 
 const INTACT: &str = "the backup is intact";
 const RESTORES: &str = "restore equals production";
@@ -30,17 +31,23 @@ struct Examined {
 
 impl Run {
     pub(super) fn set_bucket_fault(&mut self, fault: BucketFault) -> Option<()> {
-        let mut state = self.fleet.bucket.as_ref()?.state();
-        state.fault = fault;
-        if fault == BucketFault::Sound {
-            state.cut.clear();
-        }
-        Some(())
+        self.on_buckets(|state| {
+            state.fault = fault;
+            if fault == BucketFault::Sound {
+                state.cut.clear();
+            }
+        })
     }
 
     pub(super) fn cut_bucket(&mut self, number: crate::fleet::Number) -> Option<()> {
-        self.fleet.bucket.as_ref()?.state().cut.push(Host(number));
-        Some(())
+        self.on_buckets(|state| state.cut.push(Host(number)))
+    }
+
+    /// Changes the buckets of the backup and of tiered storage. Returns `None` if there is neither.
+    fn on_buckets(&self, change: impl Fn(&mut BucketState)) -> Option<()> {
+        let buckets = || self.fleet.bucket.iter().chain(&self.fleet.tier);
+        buckets().for_each(|bucket| change(&mut bucket.state()));
+        buckets().next().map(drop)
     }
 
     /// Returns the lines of `show backup`. It first waits until the backup has the entries that are committed now.
@@ -78,7 +85,16 @@ impl Run {
         let bucket = Bucket::new(&environment, copy.client(OPERATOR, &environment));
         let registry = Registry::new(self.fleet.native.clone());
         let scratch = PathBuf::from(format!("/examined-{}", self.world.now()));
-        let examining = read_all(environment, bucket, cluster, registry, scratch);
+        let offloaded = SimBucket::new(crate::world::Rng::new(1, "examined tier"));
+        if let Some(tier) = &self.fleet.tier {
+            offloaded.state().objects.clone_from(&tier.state().objects);
+        }
+        let store = offloaded.client(OPERATOR, &environment);
+        let transfer = Transfer {
+            source: store.clone(),
+            target: store,
+        };
+        let examining = read_all(environment, (bucket, transfer), cluster, registry, scratch);
         let examined = self.run_as_operator(10 * SETTLE_MAX, examining)?;
         let examined = examined.ok_or((RESTORES, "the restore did not end".to_owned()))?;
         let examined = examined.map_err(|error| (RESTORES, error.to_string()))?;
@@ -121,7 +137,7 @@ fn check_retention(bucket: &SimBucket, epochs: &[Inventory], now: TimeMs) -> Res
 /// Verifies every epoch, and restores the start, the middle and the end of the newest epoch's oldest and newest range.
 async fn read_all(
     environment: Environment,
-    bucket: Bucket,
+    (bucket, transfer): (Bucket, Transfer),
     cluster: ClusterId,
     registry: Registry,
     scratch: PathBuf,
@@ -148,6 +164,7 @@ async fn read_all(
                 name: "restored",
                 keep_tokens: true,
                 reset_tls: false,
+                tiering: Some(&transfer),
             },
             registry: &registry,
             ignores_digests: false,

@@ -115,6 +115,8 @@ impl Run {
         self.check_clusters()?;
         // The migrations may have appended entries during the previous check.
         self.await_agreement()?;
+        // This comes first, so that the streams are then read from the bucket.
+        self.show_tiering()?;
         let mut streams = BTreeMap::new();
         for number in self.members() {
             let (start, events) = self.read_stream(number)?;

@@ -12,6 +12,7 @@ mod milestones;
 mod recovery;
 mod replay_check;
 mod shows;
+mod tiering;
 mod triggers;
 mod two_clusters;
 mod workloads;
@@ -32,6 +33,7 @@ use crate::oracles::durability::Durability;
 use crate::oracles::one_cluster::OneCluster;
 use crate::oracles::sessions::IssuedSessions;
 use crate::oracles::staleness::Staleness;
+use crate::oracles::tiering::Offloads;
 use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, logged_errors};
 use crate::reader::{self, Consumed};
@@ -104,6 +106,7 @@ struct Run {
     one_cluster: OneCluster,
     admissions: Arc<Mutex<Admissions>>,
     durability: Durability,
+    offloads: Offloads,
     damage: checks::Damage,
     triggers: triggers::Triggers,
     /// The process of the burst clients, and their random number generator.
@@ -209,6 +212,7 @@ impl Run {
             staleness: Staleness::default(),
             one_cluster: OneCluster::default(),
             durability: Durability::default(),
+            offloads: Offloads::default(),
             damage: checks::Damage::default(),
             triggers: triggers::Triggers::default(),
             bursts,
@@ -286,6 +290,7 @@ impl Run {
             None => return Err(("set-up", "the cluster was not set up in time".to_owned())),
         }
         self.start_workloads(script)?;
+        self.start_tiering();
         for number in 0..script.clients {
             let host = Host(OPERATOR.0 + 1 + u8::try_from(number).unwrap_or(u8::MAX) % 100);
             let rng = Rng::new(script.seed, "clients").split(number);
@@ -377,6 +382,7 @@ impl Run {
     fn check_after_step(&mut self, incarnation: IncarnationId, name: &'static str) -> Result<(), Finding> {
         self.check_messages()?;
         self.check_logged_errors(incarnation)?;
+        self.check_offloads(incarnation)?;
         if let Some(number) = self.fleet.reap(incarnation) {
             self.triggers.fire(Event::Exit, || Some(number));
             return self.handle_exit(number);

@@ -93,6 +93,7 @@ impl Run {
                 }
             }
             Topic::Backup => self.show_backup()?,
+            Topic::Tiering => self.show_tiering()?,
             Topic::Verdict => {
                 self.settle_and_check()?;
                 vec!["all checks passed".to_owned()]

@@ -57,6 +57,8 @@ pub struct Script {
     pub sizes: Sizes,
     /// Whether the first cluster writes a continuous backup to a simulated bucket.
     pub backup: bool,
+    /// Whether the clusters offload their segments to a simulated bucket.
+    pub tiering: bool,
     /// The statements, in execution order.
     pub statements: Vec<Statement>,
 }
@@ -141,6 +143,8 @@ pub enum Topic {
     Status,
     /// The restorable ranges of the continuous backup, once it has caught up and passed its checks.
     Backup,
+    /// Whether events were offloaded and objects deleted, once every node is within its local retention.
+    Tiering,
     /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
 }
@@ -159,6 +163,7 @@ impl Default for Script {
             workloads: Vec::new(),
             sizes: Sizes::default(),
             backup: false,
+            tiering: false,
             statements: Vec::new(),
         }
     }

@@ -66,6 +66,7 @@ impl Script {
             ["replay-keep-bytes", value] => self.sizes.replay_keep_bytes = number(value)?,
             ["scan-seconds", value] => self.sizes.scan_seconds = number(value)?,
             ["backup"] => self.backup = true,
+            ["tiering"] => self.tiering = true,
             [..] => return Err("unknown setting".to_owned()),
         }
         Ok(())
@@ -321,6 +322,7 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["errors"] => Topic::Errors,
         ["status"] => Topic::Status,
         ["backup"] => Topic::Backup,
+        ["tiering"] => Topic::Tiering,
         ["verdict"] => Topic::Verdict,
         [..] => return Err("unknown topic for show".to_owned()),
     };

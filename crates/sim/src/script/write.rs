@@ -49,6 +49,7 @@ impl fmt::Display for Topic {
             Topic::Errors => out.write_str("errors"),
             Topic::Status => out.write_str("status"),
             Topic::Backup => out.write_str("backup"),
+            Topic::Tiering => out.write_str("tiering"),
             Topic::Verdict => out.write_str("verdict"),
         }
     }
@@ -99,6 +100,9 @@ impl fmt::Display for Script {
         writeln!(out, "scan-seconds {}", sizes.scan_seconds)?;
         if self.backup {
             writeln!(out, "backup")?;
+        }
+        if self.tiering {
+            writeln!(out, "tiering")?;
         }
         writeln!(out, "---")?;
         for statement in &self.statements {

@@ -27,7 +27,7 @@ use environment::{BoxFuture, Environment, enter};
 use parking_lot::Mutex;
 
 pub use backend::JournalBackend;
-pub use bucket::{BucketFault, SimBucket};
+pub use bucket::{BucketFault, BucketState, SimBucket};
 pub use clock::NodeClock;
 pub use compiler::with_compile_time;
 pub use disk::{DiskFault, Durable, FileKind, SimDisk};

@@ -78,6 +78,7 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         StateKind::RetainedTables
         | StateKind::Members
         | StateKind::Tls
+        | StateKind::OffloadRecords
         | StateKind::AuditLog
         | StateKind::Statistics => &[],
     }
