@@ -1,12 +1,12 @@
 //! The fuzz target for input from Kafka clients.
 
 use bytes::Bytes;
-use credentials::scram::{Exchange, Keys};
+use credentials::scram::{Exchange, Keys, Mechanism};
 use kafka::batch::{self, Batch};
 use kafka::{Header, Reader, Request};
 
-/// Parses the input as a request without its length prefix, as a record batch, and as two SCRAM messages separated by a
-/// newline.
+/// Parses the input as a request without its length prefix, as the response to its header, as record batches, and as two
+/// SCRAM messages separated by a newline.
 pub fn kafka(bytes: &[u8]) {
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
     if let Ok(header) = Header::read(&mut reader)
@@ -16,6 +16,14 @@ pub fn kafka(bytes: &[u8]) {
         request.write(&mut again, header.version);
         assert_eq!(Request::read(&header, &mut Reader::new(again.into())), Ok(request));
     }
+    let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
+    if let Ok(header) = Header::read(&mut reader)
+        && let Ok(once) = kafka::reencode_response(&header, &mut reader)
+    {
+        let twice = kafka::reencode_response(&header, &mut Reader::new(once.clone().into()));
+        assert_eq!(twice, Ok(once));
+    }
+    batch::truncate(&mut Bytes::copy_from_slice(bytes), machine::Offset(u64::MAX));
     if let Ok(taken) = Batch::take(&mut batch::sealed(bytes.to_vec()))
         && let Ok(latest) = taken.check()
     {
@@ -36,15 +44,13 @@ pub fn kafka(bytes: &[u8]) {
     if let Some((first, last)) = String::from_utf8_lossy(bytes).split_once('\n')
         && let Some(exchange) = Exchange::begin(first, "nonce")
     {
-        assert_eq!(
-            exchange.finish(
-                last,
-                &Keys {
-                    stored: [0; 32],
-                    server: [0; 32]
-                }
-            ),
-            None
-        );
+        for (mechanism, length) in [(Mechanism::Sha256, 32), (Mechanism::Sha512, 64)] {
+            let keys = Keys {
+                mechanism,
+                stored: vec![0; length],
+                server: vec![0; length],
+            };
+            assert_eq!(exchange.finish(last, &keys), None);
+        }
     }
 }

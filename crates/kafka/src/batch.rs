@@ -1,9 +1,11 @@
 //! Record batches as Kafka clients write and read them. The crate `record_batch` implements the byte layout.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use machine::kafka::{Code, KafkaError, Record, Sequenced};
 use machine::{Offset, TimeMs};
-use record_batch::{HEADER_BYTES, Header, put_record};
+use record_batch::{HEADER_BYTES, Header, Marker, put_record};
 
 use crate::compression::{Budget, decompress};
 use crate::limits::ELEMENTS_MAX;
@@ -49,8 +51,8 @@ impl Batch {
         if header.verify_checksum(&bytes).is_err() {
             return Err(Code::CORRUPT_MESSAGE.with_reason("the batch's checksum does not match"));
         }
-        if header.has_transaction_attributes() {
-            return Err(Code::INVALID_RECORD.with_reason("transactions are not supported: do not set transactional.id"));
+        if header.has_unknown_attributes() {
+            return Err(Code::INVALID_RECORD.with_reason("the batch has unknown attributes"));
         }
         let codec = (header.attributes & Header::COMPRESSION) as u8;
         let decompressed = decompress(codec, bytes.slice(HEADER_BYTES..), budget)?;
@@ -67,6 +69,36 @@ impl Batch {
         self.header.count as u32
     }
 
+    /// Returns the size of the records after decompression.
+    #[must_use]
+    pub fn decompressed_bytes(&self) -> usize {
+        self.decompressed.len()
+    }
+
+    /// Returns the offsets of the batch's records.
+    #[must_use]
+    pub fn offsets(&self) -> Range<Offset> {
+        offsets_of(&self.header)
+    }
+
+    /// Returns the id of the batch's producer, or -1 if it has none.
+    #[must_use]
+    pub fn producer_id(&self) -> i64 {
+        self.header.producer_id
+    }
+
+    /// Returns whether the batch belongs to a transaction.
+    #[must_use]
+    pub fn is_transactional(&self) -> bool {
+        self.header.attributes & Header::TRANSACTIONAL != 0
+    }
+
+    /// Returns whether the batch is a transaction marker.
+    #[must_use]
+    pub fn is_control(&self) -> bool {
+        self.header.attributes & Header::CONTROL != 0
+    }
+
     /// Returns the batch's sequence information, or `None` if its producer is not idempotent.
     #[must_use]
     pub fn sequenced(&self) -> Option<Sequenced> {
@@ -81,8 +113,15 @@ impl Batch {
     /// has one.
     ///
     /// # Errors
-    /// Fails if a record is malformed, or if the offset deltas are not consecutive from 0.
+    /// Fails if a record is malformed, if the offset deltas are not consecutive from 0, or if no producer may write such
+    /// a batch.
     pub fn check(&self) -> Result<Option<TimeMs>, KafkaError> {
+        if self.is_control() {
+            return Err(Code::INVALID_RECORD.with_reason("a producer cannot write control batches"));
+        }
+        if self.is_transactional() && self.sequenced().is_none() {
+            return Err(Code::INVALID_RECORD.with_reason("a transactional batch needs a producer id and a sequence"));
+        }
         let (mut next, mut latest) = (0, None);
         self.each(|record| {
             (next, latest) = (next + 1, latest.max(self.time(&record)));
@@ -212,11 +251,22 @@ impl Batch {
 /// than 2^31. Returns no bytes if there are no records.
 #[must_use]
 pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Bytes {
+    encode_with(records, sequenced, 0)
+}
+
+/// Encodes records like [`encode`], as a part of a transaction.
+#[must_use]
+pub fn encode_transactional(records: &[(Offset, Record)], sequenced: Sequenced) -> Bytes {
+    encode_with(records, Some(sequenced), Header::TRANSACTIONAL)
+}
+
+fn encode_with(records: &[(Offset, Record)], sequenced: Option<Sequenced>, attributes: u16) -> Bytes {
     let (Some((base, first)), Some((last, _))) = (records.first(), records.last()) else {
         return Bytes::new();
     };
     let header = Header {
         base_offset: base.0 as i64,
+        attributes,
         last_offset_delta: last.0.wrapping_sub(base.0) as i32,
         base_timestamp: first.time.0 as i64,
         max_timestamp: records.iter().map(|(_, record)| record.time.0).max().unwrap_or(0) as i64,
@@ -238,6 +288,60 @@ pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Byt
         );
     }
     sealed(out)
+}
+
+/// Encodes the records of a compacted partition or of a downcast stream. `None` marks an offset that consumers must skip.
+///
+/// If `is_append_time` is set, the timestamps are reported as append times. A batch has only one such time, so each
+/// time starts a new batch.
+#[must_use]
+pub fn encode_page(page: Vec<(Offset, Option<Record>)>, is_append_time: bool) -> Bytes {
+    let skipped = page
+        .last()
+        .filter(|(_, record)| record.is_none())
+        .map(|(last, _)| *last);
+    let visible = page.into_iter().filter_map(|(offset, record)| Some((offset, record?)));
+    let records: Vec<(Offset, Record)> = visible.collect();
+    let (mut out, mut rest) = (Vec::new(), &records[..]);
+    while let Some((base, first)) = rest.first() {
+        let fits = |(offset, record): &&(Offset, Record)| {
+            offset.0 - base.0 <= i32::MAX as u64 && (!is_append_time || record.time == first.time)
+        };
+        let (batch, later) = rest.split_at(rest.iter().take_while(fits).count());
+        let attributes = if is_append_time { Header::APPEND_TIME } else { 0 };
+        out.extend_from_slice(&encode_with(batch, None, attributes));
+        rest = later;
+    }
+    // A marker advances the consumer's position past the skipped offsets. No record refers to its producer.
+    if let Some(offset) = skipped {
+        let marker = Marker {
+            producer_id: 0,
+            producer_epoch: 0,
+            is_commit: true,
+        };
+        out.extend(marker.to_batch(offset.0 as i64, 0));
+    }
+    out.into()
+}
+
+/// Removes the stored batches that begin at or after `end`. Returns the offset after the last remaining record, and the
+/// number of records.
+pub fn truncate(batches: &mut Bytes, end: Offset) -> Option<(Offset, u64)> {
+    let (mut length, mut found) = (0, None);
+    while let Some(header) = batches.get(length..).and_then(|rest| Header::parse(rest).ok())
+        && let Ok(size) = header.total_size()
+        && offsets_of(&header).start < end
+    {
+        let count = found.map_or(0, |(_, count)| count) + u64::from(header.count as u32);
+        (length, found) = (length + size, Some((offsets_of(&header).end, count)));
+    }
+    batches.truncate(length);
+    found
+}
+
+fn offsets_of(header: &Header) -> Range<Offset> {
+    let base = header.base_offset as u64;
+    Offset(base)..Offset(base.saturating_add(u64::from(header.last_offset_delta as u32) + 1))
 }
 
 /// Fills in the length and checksum of a batch. A batch with an incomplete header is returned unchanged.
@@ -287,6 +391,42 @@ mod tests {
         assert_eq!(stamped.times().unwrap()[2], (Offset(700), TimeMs(5)));
     }
 
+    fn split(mut bytes: Bytes) -> Vec<Batch> {
+        std::iter::from_fn(|| (!bytes.is_empty()).then(|| Batch::take(&mut bytes).unwrap())).collect()
+    }
+
+    #[test]
+    fn page_ends_after_its_skipped_offsets() {
+        let visible = records(&[1, 2]).into_iter().map(|(offset, it)| (offset, Some(it)));
+        let page: Vec<_> = visible.chain([(Offset(3), None), (Offset(4), None)]).collect();
+        let batches = split(encode_page(page.clone(), false));
+        let found: Vec<_> = batches.iter().map(|it| (it.offsets().end.0, it.is_control())).collect();
+        assert_eq!(found, [(3, false), (5, true)]);
+
+        let batches = split(encode_page(page, true));
+        let types: Vec<_> = batches
+            .iter()
+            .map(|it| it.header.attributes & Header::APPEND_TIME)
+            .collect();
+        assert_eq!(types, [Header::APPEND_TIME, Header::APPEND_TIME, 0]);
+        assert_eq!(batches[1].times(), Ok(vec![(Offset(2), TimeMs(8998))]));
+    }
+
+    #[test]
+    fn truncation_keeps_whole_batches() {
+        let all: Bytes = [encode(&records(&[0, 1]), None), encode(&records(&[2]), None)]
+            .concat()
+            .into();
+        for (end, expected) in [(0, None), (2, Some((Offset(2), 2))), (9, Some((Offset(3), 3)))] {
+            let mut batches = all.clone();
+            assert_eq!(truncate(&mut batches, Offset(end)), expected);
+            assert_eq!(
+                split(batches).last().map(|it| it.offsets().end),
+                expected.map(|it| it.0)
+            );
+        }
+    }
+
     #[test]
     fn malformed_batches_are_rejected() {
         let good = encode(&records(&[0, 1]), None);
@@ -301,6 +441,8 @@ mod tests {
             (MAGIC, 1, Code::UNSUPPORTED_FOR_MESSAGE_FORMAT),
             (ATTRIBUTES + 1, 5, Code::UNSUPPORTED_COMPRESSION_TYPE),
             (ATTRIBUTES + 1, 16, Code::INVALID_RECORD),
+            (ATTRIBUTES + 1, 32, Code::INVALID_RECORD),
+            (ATTRIBUTES + 1, 64, Code::INVALID_RECORD),
             (COUNT, 0x7f, Code::INVALID_RECORD),
             (COUNT + 3, 1, Code::INVALID_RECORD),
             (LAST_DELTA + 3, 7, Code::INVALID_RECORD),

@@ -1,14 +1,18 @@
-//! Kafka's wire format: requests and responses in their non-flexible versions, and record batches.
+//! Kafka's wire format: requests, responses and record batches.
 //!
 //! This crate only encodes and decodes. It performs no I/O and implements no broker logic. It never allocates on the
 //! basis of a length field before the corresponding bytes are present.
 
 mod api;
+mod api_names;
 pub mod batch;
 pub mod compression;
+#[cfg(test)]
+mod cross_check;
 pub mod limits;
 pub mod messages;
 mod wire;
 
-pub use api::{APIS, Api, Call, Header, Request, frame, response};
-pub use wire::{Error, Reader, Wire};
+pub use api::{APIS, Api, Call, Header, Request, frame, frame_in, reencode_response, response, response_in};
+pub use api_names::api_name;
+pub use wire::{Error, Reader, Uuid, Version, Wire};

@@ -1,19 +1,16 @@
 //! The limits on requests from Kafka clients.
 
 /// The maximum size of a request.
-pub const REQUEST_BYTES_MAX: usize = 16 << 20;
+pub const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// The maximum total number of array elements in a request. It also limits the records and headers of a batch that is
 /// decoded.
 pub const ELEMENTS_MAX: usize = 100_000;
 /// The maximum size of a batch after decompression.
-pub const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+pub const DECOMPRESSED_BYTES_MAX: usize = 24 << 20;
 /// The maximum number of members in a gzip-compressed HTTP body. A new record batch may have only one.
 pub const GZIP_MEMBERS_MAX: usize = 4096;
 /// The maximum size of a request from a client that has not yet authenticated.
 pub const SIGN_IN_BYTES_MAX: usize = 64 << 10;
-/// The maximum size of a batch in the log, regardless of its topic's configuration. The limit applies to the batch as
-/// sent, or after decompression if the batch is decoded.
-pub const BATCH_BYTES_MAX: usize = 3 << 20;
 /// The maximum size of the records in a fetch response. The first batch may exceed it.
 pub const FETCH_BYTES_MAX: usize = 8 << 20;
 /// The maximum size of the metadata of a committed offset, as in Kafka.

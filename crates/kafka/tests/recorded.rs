@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use kafka::batch::Batch;
 use kafka::compression::Budget;
-use kafka::{APIS, Error, Header, Reader, Request};
+use kafka::{APIS, Api, Header, Reader, Request};
 
 #[test]
 fn recorded_requests_are_fully_decoded() {
@@ -14,15 +14,12 @@ fn recorded_requests_are_fully_decoded() {
         while let Ok(length) = frames.try_get_u32() {
             let mut reader = Reader::new(frames.split_to(length as usize));
             let header = Header::read(&mut reader).unwrap();
-            let request = match Request::read(&header, &mut reader) {
-                // A client starts with the newest ApiVersions version that it knows.
-                Err(Error::Unsupported(18, _)) => continue,
-                request => request.unwrap(),
-            };
+            let request = Request::read(&header, &mut reader).unwrap();
+            let header_tags = usize::from(Api::of(header.key).unwrap().version(header.version).is_flexible);
             let mut again = Vec::new();
             request.write(&mut again, header.version);
             assert_eq!(
-                10 + header.client.len() + again.len(),
+                10 + header.client.len() + header_tags + again.len(),
                 length as usize,
                 "{client}: {request:?}"
             );

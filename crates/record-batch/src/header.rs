@@ -48,7 +48,7 @@ header! {
     12 leader_epoch: i32,
     16 magic: u8,
     17 checksum: u32,
-    /// See [`Header::COMPRESSION`] and [`Header::APPEND_TIME`]. The higher bits are used for transactions.
+    /// See [`Header::COMPRESSION`], [`Header::APPEND_TIME`], [`Header::TRANSACTIONAL`] and [`Header::CONTROL`].
     21 attributes: u16,
     23 last_offset_delta: i32,
     /// The time to which the records' timestamp deltas are relative, in milliseconds since the Unix epoch.
@@ -69,6 +69,10 @@ impl Header {
     pub const COMPRESSION: u16 = 0b0111;
     /// The attribute bit that makes `max_timestamp` the timestamp of every record.
     pub const APPEND_TIME: u16 = 0b1000;
+    /// The attribute bit of a batch that belongs to a transaction.
+    pub const TRANSACTIONAL: u16 = 0b1_0000;
+    /// The attribute bit of a batch that contains a [`crate::Marker`] instead of a producer's records.
+    pub const CONTROL: u16 = 0b10_0000;
 
     /// The header of an uncompressed batch without records or a producer, before it is sealed.
     pub const EMPTY: Header = Header {
@@ -109,11 +113,11 @@ impl Header {
         size_from_length(self.length, usize::MAX)
     }
 
-    /// Returns whether the attributes contain anything other than the compression codec and the timestamp type.
+    /// Returns whether the attributes contain a bit for which this type has no constant.
     #[inline]
     #[must_use]
-    pub fn has_transaction_attributes(&self) -> bool {
-        self.attributes & !(Header::COMPRESSION | Header::APPEND_TIME) != 0
+    pub fn has_unknown_attributes(&self) -> bool {
+        self.attributes & !(Header::COMPRESSION | Header::APPEND_TIME | Header::TRANSACTIONAL | Header::CONTROL) != 0
     }
 
     /// Verifies the checksum of `batch`, which must be exactly the batch that has this header.

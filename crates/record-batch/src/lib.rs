@@ -7,9 +7,11 @@
 //! The functions are marked `#[inline]` because the store calls them for every event.
 
 mod header;
+mod marker;
 mod record;
 
 pub use header::{HEADER_BYTES, Header, magic, seal, total_size};
+pub use marker::Marker;
 pub use record::{Record, RecordHeader, RecordHeaders, put_record};
 
 /// A description of why a batch is malformed.
