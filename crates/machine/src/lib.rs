@@ -22,6 +22,7 @@ mod security;
 mod state;
 mod streams;
 mod tables;
+pub mod tiering;
 mod wording;
 
 #[cfg(test)]
@@ -103,8 +104,8 @@ pub use ports::{
 };
 pub use security::access::{Permission, upload_name};
 pub use security::model::access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Caller, DOCUMENTS_ABOUT, Holder, OWNER, Requester, ScramKeys, Token, TokenId,
-    Verdict,
+    ANONYMOUS, AUDIT_STREAM, Access, Caller, DOCUMENTS_ABOUT, Holder, OWNER, Requester, ScramKeys, ScramSha512Keys,
+    Token, TokenId, Verdict,
 };
 pub use security::model::action::Action;
 pub use security::model::admission::{Admission, ChangeAdmission};

@@ -165,8 +165,33 @@ pub const PARTITIONS_MAX: u32 = 10_000;
 pub const PRODUCER_BATCHES_RETAINED: usize = 5;
 /// The log time after which an idle producer expires.
 pub const PRODUCER_IDLE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
-/// The maximum number of consumer groups.
+/// The maximum number of consumer groups below level 3.
 pub const GROUPS_MAX: usize = 2000;
+/// The maximum number of consumer groups that have members, from level 3 on.
+pub const ACTIVE_GROUPS_MAX: usize = 10_000;
+/// The limit that replaces [`GROUP_BYTES_MAX`] from level 3 on.
+pub const LARGE_GROUP_BYTES_MAX: usize = 16 << 20;
+/// The limit that replaces [`GROUP_OFFSETS_MAX`] from level 3 on.
+pub const TOPIC_OFFSETS_MAX: usize = 500_000;
+/// The maximum number of named consumers and group offsets in streams, from level 3 on. Only [`CONSUMERS_MAX`] of them
+/// can be named consumers that no group has created.
+pub const STREAM_OFFSETS_MAX: usize = 50_000;
+/// The maximum size of a Kafka batch below level 3.
+pub const KAFKA_BATCH_BYTES_MAX: usize = 3 << 20;
+/// The maximum size of a Kafka batch from level 3 on.
+pub const LARGE_KAFKA_BATCH_BYTES_MAX: usize = 20 << 20;
+/// The maximum size of an entry that can contain a Kafka batch or a whole group, from level 3 on.
+pub const LARGE_ENTRY_BYTES_MAX: usize = 24 << 20;
+/// The maximum length of a transactional id.
+pub const TRANSACTIONAL_ID_BYTES_MAX: usize = 512;
+/// The log time after which an unused transactional id expires, as in Kafka.
+pub const TRANSACTIONAL_ID_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
+/// The longest transaction timeout that a producer can request, in milliseconds.
+pub const TRANSACTION_MS_MAX: u32 = 60 * 60 * 1000;
+/// The maximum encoded size of the offsets in one transaction.
+pub const TRANSACTION_OFFSETS_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of open transactions.
+pub const TRANSACTIONS_OPEN_MAX: usize = 10_000;
 /// The maximum number of members in a group.
 pub const GROUP_MEMBERS_MAX: usize = 1000;
 /// The maximum number of protocols that a member can list.

@@ -10,7 +10,7 @@ use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
 const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
-    ("machine", &[]),
+    ("machine", &["record-batch"]),
     ("environment", &[]),
     ("store", &["machine", "environment", "record-batch"]),
     ("host", &["machine", "sdk", "environment", "json"]),
@@ -76,7 +76,14 @@ const RESTRICTED_CRATES: [(&str, &[&str]); 8] = [
 ];
 
 /// The complete list of allowed dependencies of `machine`. None of them uses a clock, socket, file or thread.
-const MACHINE_MAY_USE: [&str; 5] = ["bytes", "serde_json", "sha2", "thiserror", "xxhash-rust"];
+const MACHINE_MAY_USE: [&str; 6] = [
+    "bytes",
+    "record-batch",
+    "serde_json",
+    "sha2",
+    "thiserror",
+    "xxhash-rust",
+];
 
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let workspace = parse(root, "Cargo.toml")?;

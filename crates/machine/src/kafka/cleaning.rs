@@ -24,12 +24,22 @@ pub(super) enum Expiry {
     Stream {
         stream: String,
     },
+    Transaction {
+        id: String,
+    },
+    /// The aborted transactions of a partition whose markers are before an offset.
+    Aborted {
+        stream: String,
+        before: Offset,
+    },
 }
 variants!(Expiry {
     1 Producer { id },
     2 Group { name },
     3 Tombstone { stream, offset },
     4 Stream { stream },
+    5 Transaction { id },
+    6 Aborted { stream, before },
 });
 
 impl Expiry {
@@ -46,13 +56,16 @@ impl State {
     /// Returns the next step that is due. Partitions are served round-robin, starting after the stream `last`.
     #[must_use]
     pub fn cleaning(&self, catalog: &Catalog, now: TimeMs, last: &str) -> Option<Cleaning> {
+        if self.has_abort_due(catalog, now) {
+            return Some(Cleaning::AbortTransactions);
+        }
         if self.expiry_next.is_some_and(|due| due <= now) {
             return Some(Cleaning::Expire);
         }
         let turns = [(Excluded(last), Unbounded), (Unbounded, Included(last))];
         let mut extents = turns.into_iter().flat_map(|range| self.extents.range::<str, _>(range));
         let (stream, extent) = extents.find(|(stream, extent)| {
-            extent.needs_compaction(catalog, now)
+            extent.needs_compaction(catalog, now, self.first_open(stream))
                 || extent.needs_trim(catalog, now)
                 || self.needs_backfill(catalog, stream)
         })?;
@@ -83,6 +96,11 @@ impl Machine {
                 entry.backfill_digest(stream)?;
             }
             Cleaning::Expire => entry.expire()?,
+            Cleaning::AbortTransactions => {
+                entry.machine.trail.clear();
+                entry.abort_due()?;
+                self.position.digest.chain(&self.trail);
+            }
         }
         Ok(Decision::Done { index })
     }
@@ -114,6 +132,8 @@ impl ApplyContext<'_, '_> {
                 Expiry::Producer { id } => self.expire_producer(id)?,
                 Expiry::Group { name } => self.expire_group(&name, due)?,
                 Expiry::Tombstone { stream, offset } => self.expire_tombstone(stream, offset)?,
+                Expiry::Transaction { id } => self.expire_transactional_id(id)?,
+                Expiry::Aborted { stream, before } => self.expire_aborted(&stream, before)?,
                 Expiry::Stream { stream } => {
                     self.machine.position.streams.remove(&stream);
                     self.machine.stream_starts_mut().remove(&stream);

@@ -1,22 +1,61 @@
 //! Compacted partitions. Their records are stored as rows keyed by offset, so compaction deletes rows and never
 //! rewrites a segment.
+//!
+//! A transaction's marker is a row too. Compaction stops at the first open transaction, deletes aborted records, and
+//! turns committed ones into ordinary records. It can then treat the marker like a tombstone.
 
 use std::sync::Arc;
 
 use super::cleaning::Expiry;
 use super::model::state::Extent;
 use super::rows::{Kind, Page, number_in, scan};
-use super::{ApplyContext, Code, Config, OperationError, Record, Topic};
+use super::{ApplyContext, Code, Config, OperationError, Record, Topic, TransactionRole, aborted};
 use crate::log::codec::Codec;
 use crate::migration::model::topics::CopiedRecord;
 use crate::state::system::{KAFKA_TABLE, decode};
 use crate::{Catalog, Digest, Feature, Offset, Row, StateError, StateRead, TimeMs, variants};
 
 /// The stored form of a record. The variant number is the format version.
-enum Stored {
-    First { appended: TimeMs, record: Record },
+pub(super) enum Stored {
+    First {
+        appended: TimeMs,
+        record: Record,
+    },
+    /// A marker, or a transactional record that has not been compacted.
+    Transactional {
+        appended: TimeMs,
+        record: Record,
+        role: TransactionRole,
+    },
 }
-variants!(Stored { 1 First { appended, record } });
+variants!(Stored {
+    1 First { appended, record },
+    2 Transactional { appended, record, role },
+});
+
+impl Stored {
+    fn new(appended: TimeMs, record: Record, role: TransactionRole) -> Stored {
+        match role {
+            TransactionRole::None => Stored::First { appended, record },
+            TransactionRole::Data { .. } | TransactionRole::Marker { .. } => {
+                Stored::Transactional { appended, record, role }
+            }
+        }
+    }
+
+    pub(super) fn at(self, offset: Offset) -> CopiedRecord {
+        let (appended, record, role) = match self {
+            Stored::First { appended, record } => (appended, record, TransactionRole::None),
+            Stored::Transactional { appended, record, role } => (appended, record, role),
+        };
+        CopiedRecord {
+            offset,
+            appended,
+            record,
+            role,
+        }
+    }
+}
 
 impl Extent {
     /// Returns the partition's topic, or `None` if the topic has been deleted.
@@ -46,20 +85,21 @@ impl Extent {
         })
     }
 
-    /// Returns whether the first uncompacted record is old enough to replace earlier records.
-    pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs) -> bool {
+    /// Returns whether the first uncompacted record is old enough to replace earlier records, and precedes every open
+    /// transaction.
+    pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs, first_open: Option<Offset>) -> bool {
         let lag = self
             .topic(catalog)
             .filter(|topic| !catalog.is_topic_frozen(&topic.name))
-            .and_then(|topic| topic.number(Config::COMPACTION_LAG_MS));
-        self.dirty
-            .zip(lag)
-            .is_some_and(|((_, appended), lag)| appended.0.saturating_add(lag) <= now.0)
+            .and_then(|topic| topic.compaction_lag_ms(catalog));
+        self.dirty.zip(lag).is_some_and(|((offset, appended), lag)| {
+            appended.0.saturating_add(lag) <= now.0 && first_open.is_none_or(|first| offset < first)
+        })
     }
 }
 
-/// Reads about `bytes_max` bytes of records from a compacted partition, starting at `from`. Returns at least one record
-/// if any exists.
+/// Reads about `bytes_max` bytes of records from a compacted partition, starting at `from`. Returns at least one offset
+/// if any exists. A marker or an aborted record is `None`.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
@@ -68,25 +108,47 @@ pub fn records(
     stream: &str,
     from: Offset,
     bytes_max: usize,
-) -> Result<Vec<(Offset, Record)>, StateError> {
+) -> Result<Vec<(Offset, Option<Record>)>, StateError> {
     let page = Page {
         bytes: bytes_max,
         ..Page::STEP
     };
-    let records = stored(rows, stream, from, page)?;
-    Ok(records.map(|((offset, _), record)| (offset, record)).collect())
+    let records = with_visibility(rows, stream, stored(rows, stream, from, page)?)?;
+    let visible = records.map(|(stored, is_visible)| (stored.offset, is_visible.then_some(stored.record)));
+    Ok(visible.collect())
 }
 
-/// Returns the records from `from` on, each with its offset and append time.
+/// Returns the records from `from` on.
 pub(super) fn stored(
     rows: &dyn StateRead,
     stream: &str,
     from: Offset,
     page: Page,
-) -> Result<impl Iterator<Item = ((Offset, TimeMs), Record)> + use<>, StateError> {
+) -> Result<Vec<CopiedRecord>, StateError> {
     let prefix = Kind::Record.key(&[stream.as_bytes(), &[0]]);
-    let found = scan(rows, &prefix, &from.0.to_be_bytes(), page)?.into_iter();
-    Ok(found.map(|(rest, Stored::First { appended, record })| ((Offset(number_in(&rest)), appended), record)))
+    let found = scan::<Stored>(rows, &prefix, &from.0.to_be_bytes(), page)?.into_iter();
+    Ok(found.map(|(rest, row)| row.at(Offset(number_in(&rest)))).collect())
+}
+
+/// Pairs each record with whether consumers receive it. They do not receive markers and aborted records.
+fn with_visibility(
+    rows: &dyn StateRead,
+    stream: &str,
+    records: Vec<CopiedRecord>,
+) -> Result<impl Iterator<Item = (CopiedRecord, bool)> + use<>, StateError> {
+    let mut transactional = records.iter().filter(|stored| stored.role != TransactionRole::None);
+    let aborted = match (transactional.next(), records.last()) {
+        (Some(first), Some(last)) => aborted(rows, stream, first.offset..Offset(last.offset.0 + 1))?,
+        (None, _) | (_, None) => Vec::new(),
+    };
+    Ok(records.into_iter().map(move |stored| {
+        let is_visible = match stored.role {
+            TransactionRole::None => true,
+            TransactionRole::Data { producer } => !aborted.iter().any(|it| it.contains(producer, stored.offset)),
+            TransactionRole::Marker { .. } => false,
+        };
+        (stored, is_visible)
+    }))
 }
 
 fn record_key(stream: &str, offset: Offset) -> Vec<u8> {
@@ -117,23 +179,47 @@ impl ApplyContext<'_, '_> {
         topic: &Topic,
         stream: &str,
         records: Vec<Record>,
+        role: TransactionRole,
     ) -> Result<Offset, OperationError> {
         if records.iter().any(|record| record.key.is_none()) {
             return Err(Code::INVALID_RECORD
                 .with_reason("a record in a compacted topic must have a key")
                 .into());
         }
-        let mut extent = self.extent_for_append(topic, stream);
-        let (base, appended) = (extent.end, self.machine.time());
-        for record in records {
-            self.append_record(stream, &mut extent, appended, record)?;
-        }
-        self.save_extent(stream, extent)?;
+        Ok(self.append_own(topic, stream, records, role)?)
+    }
+
+    pub(super) fn append_marker_row(
+        &mut self,
+        topic: &Topic,
+        stream: &str,
+        role: TransactionRole,
+    ) -> Result<(), StateError> {
+        self.append_own(topic, stream, vec![Record::default()], role).map(drop)
+    }
+
+    fn append_own(
+        &mut self,
+        topic: &Topic,
+        stream: &str,
+        records: Vec<Record>,
+        role: TransactionRole,
+    ) -> Result<Offset, StateError> {
+        let base = self
+            .machine
+            .kafka
+            .extents
+            .get(stream)
+            .map_or(Offset(0), |extent| extent.end);
+        let (appended, end) = (self.machine.time(), Offset(base.0 + records.len() as u64));
+        let records = (base.0..).map(Offset).zip(records);
+        let records = records.map(|(offset, record)| Stored::new(appended, record, role).at(offset));
+        self.append_rows(topic, stream, records.collect(), end)?;
         Ok(base)
     }
 
-    /// Appends records of another cluster at their offsets, and advances the partition's end to `end`.
-    pub(super) fn append_copied(
+    /// Appends records at their offsets, and advances the partition's end to `end`.
+    pub(super) fn append_rows(
         &mut self,
         topic: &Topic,
         stream: &str,
@@ -141,11 +227,21 @@ impl ApplyContext<'_, '_> {
         end: Offset,
     ) -> Result<(), StateError> {
         let mut extent = self.extent_for_append(topic, stream);
-        for copied in records {
-            if (extent.end..end).contains(&copied.offset) {
-                extent.end = copied.offset;
-                self.append_record(stream, &mut extent, copied.appended, copied.record)?;
+        let mut times = Vec::with_capacity(records.len());
+        for stored in records {
+            if (extent.end..end).contains(&stored.offset) {
+                times.push((stored.offset, stored.record.time));
+                self.append_record(stream, &mut extent, stored)?;
             }
+        }
+        if self
+            .machine
+            .kafka
+            .digests
+            .get(stream)
+            .is_some_and(|digest| digest.complete().is_some())
+        {
+            self.index_times(stream, times)?;
         }
         extent.end = extent.end.max(end);
         self.save_extent(stream, extent)
@@ -161,28 +257,27 @@ impl ApplyContext<'_, '_> {
         })
     }
 
-    fn append_record(
-        &mut self,
-        stream: &str,
-        extent: &mut Extent,
-        appended: TimeMs,
-        record: Record,
-    ) -> Result<(), StateError> {
-        let offset = extent.end;
-        let since = self.retention_start(appended, &record);
+    fn append_record(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
+        let (offset, appended) = (stored.offset, stored.appended);
+        let since = self.retention_start(appended, &stored.record);
         extent.oldest.get_or_insert((offset, since));
         extent.dirty.get_or_insert((offset, appended));
-        extent.bytes += bytes_of(&record);
-        extent.end.0 += 1;
-        let row = Stored::First { appended, record }.to_bytes();
-        self.toggle_in_digest(stream, offset, &row);
-        self.write(&record_key(stream, offset), Some(Row::system(row)))
+        extent.end = Offset(offset.0 + 1);
+        self.track(stream, offset, stored.role)?;
+        self.insert(stream, extent, stored)
+    }
+
+    fn insert(&mut self, stream: &str, extent: &mut Extent, stored: CopiedRecord) -> Result<(), StateError> {
+        extent.bytes += bytes_of(&stored.record);
+        let row = Stored::new(stored.appended, stored.record, stored.role).to_bytes();
+        self.toggle_in_digest(stream, stored.offset, &row);
+        self.write(&record_key(stream, stored.offset), Some(Row::system(row)))
     }
 
     /// Compacts one batch of the records before the offset `before` that are old enough.
     pub(super) fn compact(&mut self, stream: &str, before: Offset) -> Result<(), StateError> {
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
-        let is_due = |offset, extent: &Extent| offset < before && extent.needs_compaction(&catalog, now);
+        let is_due = |offset, extent: &Extent| offset < before && extent.needs_compaction(&catalog, now, None);
         self.compact_while(stream, Page::STEP, is_due).map(drop)
     }
 
@@ -198,27 +293,50 @@ impl ApplyContext<'_, '_> {
         let Some((from, _)) = extent.dirty else {
             return Ok(used);
         };
-        let catalog = self.machine.catalog.clone();
-        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, page)? {
+        let (first_open, rows) = (self.machine.kafka.first_open(stream), &*self.world.txn);
+        for (stored, is_visible) in with_visibility(rows, stream, stored(rows, stream, from, page)?)? {
+            let (offset, appended) = (stored.offset, stored.appended);
             extent.dirty = Some((offset, appended));
-            if !is_due(offset, &extent) {
+            if !is_due(offset, &extent) || first_open.is_some_and(|first| first <= offset) {
                 break;
             }
-            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&record) as usize);
-            let key = newest_key(stream, &record);
-            if let Some(older) = self.get(&key)? {
-                self.remove(stream, &mut extent, older)?;
-            }
-            self.put(&key, &offset)?;
-            if record.value.is_none() {
-                let topic = extent.topic(&catalog);
-                let ms = topic.and_then(|topic| topic.number(Config::TOMBSTONE_MS));
-                let stream = stream.to_owned();
-                self.expire_in(ms.unwrap_or(0), &Expiry::Tombstone { stream, offset })?;
-            }
+            (used.rows, used.bytes) = (used.rows + 1, used.bytes + bytes_of(&stored.record) as usize);
+            self.compact_record(stream, &mut extent, stored, is_visible)?;
             extent.dirty = Some((Offset(offset.0 + 1), appended));
         }
         self.save_cleaned(stream, extent).and(Ok(used))
+    }
+
+    fn compact_record(
+        &mut self,
+        stream: &str,
+        extent: &mut Extent,
+        stored: CopiedRecord,
+        is_visible: bool,
+    ) -> Result<(), StateError> {
+        let (offset, expires) = (stored.offset, stored.record.value.is_none());
+        let key = newest_key(stream, &stored.record);
+        if let TransactionRole::Data { .. } = stored.role {
+            self.remove(stream, extent, offset)?;
+            if !is_visible {
+                return Ok(());
+            }
+            let role = TransactionRole::None;
+            self.insert(stream, extent, CopiedRecord { role, ..stored })?;
+        }
+        if is_visible {
+            if let Some(older) = self.get(&key)? {
+                self.remove(stream, extent, older)?;
+            }
+            self.put(&key, &offset)?;
+        }
+        if expires {
+            let topic = extent.topic(&self.machine.catalog);
+            let ms = topic.and_then(|topic| topic.number(Config::TOMBSTONE_MS));
+            let stream = stream.to_owned();
+            self.expire_in(ms.unwrap_or(0), &Expiry::Tombstone { stream, offset })?;
+        }
+        Ok(())
     }
 
     /// Deletes at most one page of the oldest records that are due for deletion, and returns their number and size.
@@ -229,7 +347,13 @@ impl ApplyContext<'_, '_> {
             return Ok(used);
         };
         let from = extent.oldest.map_or(extent.end, |(offset, _)| offset);
-        for ((offset, appended), record) in stored(&*self.world.txn, stream, from, page)? {
+        for CopiedRecord {
+            offset,
+            appended,
+            record,
+            ..
+        } in stored(&*self.world.txn, stream, from, page)?
+        {
             extent.oldest = Some((offset, self.retention_start(appended, &record)));
             if !extent.needs_trim(&self.machine.catalog, self.machine.time()) {
                 break;
@@ -263,7 +387,7 @@ impl ApplyContext<'_, '_> {
         let Some(row) = self.world.txn.get(KAFKA_TABLE, &key)? else {
             return Ok(());
         };
-        let Stored::First { record, .. } = decode(&key, &row.document)?;
+        let record = decode::<Stored>(&key, &row.document)?.at(offset).record;
         self.toggle_in_digest(stream, offset, &row.document);
         extent.bytes = extent.bytes.saturating_sub(bytes_of(&record));
         let newest = newest_key(stream, &record);
@@ -290,12 +414,12 @@ impl ApplyContext<'_, '_> {
     /// empty and its topic has been deleted.
     fn save_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
         if let Some((from, _)) = extent.oldest {
-            let first = stored(&*self.world.txn, stream, from, Page::ONE)?.next();
-            extent.oldest = first.map(|((offset, appended), record)| (offset, self.retention_start(appended, &record)));
+            let first = stored(&*self.world.txn, stream, from, Page::ONE)?.pop();
+            extent.oldest = first.map(|first| (first.offset, self.retention_start(first.appended, &first.record)));
         }
         if let Some((from, _)) = extent.dirty {
-            let first = stored(&*self.world.txn, stream, from, Page::ONE)?.next();
-            extent.dirty = first.map(|(mark, _)| mark);
+            let first = stored(&*self.world.txn, stream, from, Page::ONE)?.pop();
+            extent.dirty = first.map(|first| (first.offset, first.appended));
         }
         if extent.oldest.is_none() && extent.topic(&self.machine.catalog).is_none() {
             Arc::make_mut(&mut self.machine.kafka.extents).remove(stream);

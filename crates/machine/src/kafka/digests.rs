@@ -1,14 +1,17 @@
-//! The digests of compacted partitions, with which a migration verifies its copy. They are maintained from level 3 on.
+//! The digests of compacted partitions, with which a migration verifies its copy, and their time indexes. Both are
+//! maintained from level 3 on, and one backfill adds the earlier records to both.
 
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::compacted::Stored;
 use super::model::state::PartitionDigest;
 use super::rows::{Kind, Page, number_in};
 use super::{ApplyContext, State};
+use crate::log::codec::Codec;
 use crate::state::system::KAFKA_TABLE;
-use crate::{Catalog, Feature, Offset, StateError};
+use crate::{Catalog, Feature, Offset, StateError, TimeMs};
 
 impl State {
     /// Returns whether a partition has records from an earlier level that its digest does not include yet.
@@ -51,6 +54,7 @@ impl ApplyContext<'_, '_> {
         let from = digest.backfill_from.take().unwrap_or_default();
         let prefix = Kind::Record.key(&[stream.as_bytes(), &[0]]);
         let (start, mut rows, mut bytes) = ([&prefix[..], &from.0.to_be_bytes()].concat(), 0, 0);
+        let mut times = Vec::new();
         self.world.txn.scan(KAFKA_TABLE, &start, None, false, &mut |key, row| {
             let Some(offset) = key.strip_prefix(prefix.as_slice()).map(number_in) else {
                 return false;
@@ -60,11 +64,23 @@ impl ApplyContext<'_, '_> {
                 return false;
             }
             digest.hash ^= xxh3_128_with_seed(&row.document, offset);
+            let stored = Stored::from_bytes(&row.document).map(|stored| stored.at(Offset(offset)));
+            times.extend(stored.map(|stored| (stored.offset, stored.record.time)));
             (rows, bytes) = (rows + 1, bytes + row.document.len());
             true
         })?;
         Arc::make_mut(&mut self.machine.kafka.digests).insert(stream.to_owned(), digest);
+        self.index_times(stream, times)?;
         self.save_digest(stream)
+    }
+
+    /// Adds the next records to a partition's time index.
+    pub(super) fn index_times(&mut self, stream: &str, times: Vec<(Offset, TimeMs)>) -> Result<(), StateError> {
+        let indexes = Arc::make_mut(&mut self.machine.kafka.time_indexes);
+        let index = indexes.entry(stream.into()).or_default();
+        Arc::make_mut(index).extend(times);
+        let index = index.clone();
+        self.put(&Kind::TimeIndex.key(&[stream.as_bytes()]), &*index)
     }
 
     pub(super) fn save_digest(&mut self, stream: &str) -> Result<(), StateError> {
@@ -79,6 +95,8 @@ impl ApplyContext<'_, '_> {
             return Ok(());
         }
         Arc::make_mut(&mut self.machine.kafka.digests).remove(stream);
+        Arc::make_mut(&mut self.machine.kafka.time_indexes).remove(stream);
+        self.delete(&Kind::TimeIndex.key(&[stream.as_bytes()]))?;
         self.delete(&Kind::Digest.key(&[stream.as_bytes()]))
     }
 }

@@ -8,7 +8,7 @@ use super::{
     ApplyContext, Code, Committed, Group, GroupStep, Identity, KafkaError, OperationError, Phase, Source, is_partition,
 };
 use crate::log::codec::Codec;
-use crate::{Action, Caller, Consumer, Offset, Right, StateError, TimeMs, limits};
+use crate::{Action, Caller, Consumer, Feature, Offset, Right, StateError, TimeMs, limits};
 
 /// Returns the permission that group membership requires: to consume any stream under the group's name.
 #[must_use]
@@ -29,14 +29,15 @@ impl ApplyContext<'_, '_> {
         name: &str,
         step: GroupStep,
     ) -> Result<u64, OperationError> {
-        if name.is_empty() || name.len() > limits::TOPIC_NAME_BYTES_MAX || name.contains(char::is_control) {
-            return Err(Code::INVALID_GROUP_ID.into());
-        }
         // Only the coordinator submits `Evict` and `Settle`, so they need no permission.
-        if !matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
-            self.require(caller, &group_permission(name), Code::GROUP_AUTHORIZATION_FAILED)?;
+        if matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
+            check_name(name)?;
+        } else {
+            self.require_group(caller, name)?;
         }
-        let bytes_max = bytes_max(&step);
+        let limits = self.machine.catalog.group_limits();
+        let has_group_limits = self.machine.catalog.has(Feature::GroupLimits);
+        let bytes_max = bytes_max(&step, limits.group_bytes);
         let before = self.machine.kafka.groups.get(name).cloned();
         let mut group = before.as_deref().cloned().unwrap_or_default();
         let mut moves = OffsetUpdates::new();
@@ -49,25 +50,22 @@ impl ApplyContext<'_, '_> {
                 is_new,
                 protocol_type,
                 member,
-            } => group.join(id, is_new, protocol_type, member)?,
+            } => group.join(id, is_new, protocol_type, member, has_group_limits)?,
             GroupStep::Assign { by, assignments } => group.assign(&by, assignments)?,
             GroupStep::Leave { id, instance } => group.leave(id, &instance)?,
             GroupStep::Evict { members } => group.evict(&members),
             GroupStep::Settle { generation } => group.settle(generation),
             GroupStep::Commit { by, offsets } => {
                 may_commit(&group, by.as_ref(), &offsets)?;
-                moves = self.moves(caller, name, &mut group, offsets)?;
+                moves = self.checked_moves(caller, name, &mut group, offsets)?;
             }
             GroupStep::Delete => return self.delete_group(caller, name, before.as_deref()).map(|()| 0),
         }
         let generation = u64::from(group.generation) + u64::from(group.is_joining());
-        if before.as_deref() != Some(&group) {
-            let is_one_more = before.is_none() && self.machine.kafka.groups.len() >= limits::GROUPS_MAX;
-            let is_large =
-                group.members.len() > limits::GROUP_MEMBERS_MAX || group.members.to_bytes().len() > bytes_max;
-            if is_one_more || is_large {
-                return Err(Code::GROUP_MAX_SIZE_REACHED.into());
-            }
+        // Empty groups are limited only by their offsets, so a group without members or offsets is not created.
+        let is_void = before.is_none() && group.members.is_empty() && moves.iter().all(|(_, offset)| offset.is_none());
+        if before.as_deref() != Some(&group) && !(is_void && has_group_limits) {
+            self.check_size(name, before.as_deref(), &group, bytes_max)?;
             group.changed = self.machine.time();
             self.save_group(name, group, before.is_none().then_some(Expiry::RECHECK_MS))?;
         }
@@ -75,48 +73,135 @@ impl ApplyContext<'_, '_> {
         Ok(generation)
     }
 
+    pub(super) fn require_group(&self, caller: Option<&Caller>, name: &str) -> Result<(), KafkaError> {
+        check_name(name)?;
+        self.require(caller, &group_permission(name), Code::GROUP_AUTHORIZATION_FAILED)
+    }
+
+    fn check_size(
+        &self,
+        name: &str,
+        before: Option<&Group>,
+        group: &Group,
+        bytes_max: usize,
+    ) -> Result<(), KafkaError> {
+        let (groups, max) = (&self.machine.kafka.groups, self.machine.catalog.group_limits().groups);
+        let is_one_more = if self.machine.catalog.has(Feature::GroupLimits) {
+            let is_active = |group: &Group| !group.members.is_empty();
+            let active = || groups.values().filter(|group| is_active(group)).count();
+            is_active(group) && !before.is_some_and(is_active) && active() >= max
+        } else {
+            before.is_none() && groups.len() >= max
+        };
+        let reason = if is_one_more {
+            format!("the cluster has reached the limit of {max} consumer groups")
+        } else if group.members.len() > limits::GROUP_MEMBERS_MAX {
+            format!(
+                "group {name:?} has reached the limit of {} members",
+                limits::GROUP_MEMBERS_MAX
+            )
+        } else if group.members.to_bytes().len() > bytes_max {
+            format!("the subscriptions and assignments of group {name:?} have reached the limit of {bytes_max} bytes")
+        } else {
+            return Ok(());
+        };
+        Err(Code::GROUP_MAX_SIZE_REACHED.with_reason(reason))
+    }
+
+    /// Checks that a transaction may commit these offsets. The commit itself cannot fail.
+    pub(super) fn check_staged_offsets(
+        &self,
+        caller: Option<&Caller>,
+        name: &str,
+        member: Option<&Identity>,
+        offsets: &[Committed],
+    ) -> Result<(), KafkaError> {
+        self.require_group(caller, name)?;
+        let group = self.machine.kafka.groups.get(name);
+        let mut group = group.map(|group| Group::clone(group)).unwrap_or_default();
+        if let Some(member) = member {
+            group.current(member)?;
+        }
+        self.checked_moves(caller, name, &mut group, offsets.to_vec()).map(drop)
+    }
+
+    /// Applies the offsets of a transaction that commits. Those of deleted topics are dropped.
+    pub(super) fn commit_staged_offsets(&mut self, name: &str, offsets: Vec<Committed>) -> Result<(), StateError> {
+        let before = self.machine.kafka.groups.get(name).cloned();
+        let mut group = before.as_deref().cloned().unwrap_or_default();
+        let moves = self.moves(name, &mut group, offsets);
+        let has_offset = moves.iter().any(|(_, offset)| offset.is_some());
+        if (has_offset || before.is_some()) && before.as_deref() != Some(&group) {
+            group.changed = self.machine.time();
+            self.save_group(name, group, before.is_none().then_some(Expiry::RECHECK_MS))?;
+        }
+        self.move_consumers(name, moves);
+        Ok(())
+    }
+
     /// Validates the committed offsets, and stores their metadata in the group.
-    fn moves(
+    fn checked_moves(
         &self,
         caller: Option<&Caller>,
         name: &str,
         group: &mut Group,
         offsets: Vec<Committed>,
     ) -> Result<OffsetUpdates, KafkaError> {
+        let (catalog, consumers) = (&self.machine.catalog, self.machine.consumers());
+        for committed in &offsets {
+            let source = catalog.source(&committed.topic);
+            let source = source.filter(|source| committed.partition < source.partitions());
+            let permission = source.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?.commit_permission(name);
+            self.require(caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
+        }
+        let moves = self.moves(name, group, offsets);
+        let is_new =
+            |(stream, offset): &&(String, Option<Offset>)| offset.is_some() && consumers.get(stream, name).is_none();
+        let new = moves.iter().filter(is_new);
+        let (in_partitions, in_streams): (Vec<_>, Vec<_>) = new.partition(|(stream, _)| is_partition(stream));
+        let limits = catalog.group_limits();
+        let reason = if group.metadata.to_bytes().len() > limits::GROUP_METADATA_BYTES_MAX {
+            let max = limits::GROUP_METADATA_BYTES_MAX;
+            format!("the offset metadata of group {name:?} has reached the limit of {max} bytes")
+        } else if !in_streams.is_empty() && consumers.count() + in_streams.len() > limits.consumers {
+            format!(
+                "the cluster has reached the limit of {} offsets in streams",
+                limits.consumers
+            )
+        } else if !in_partitions.is_empty() && consumers.count_of_partitions() + in_partitions.len() > limits.offsets {
+            format!(
+                "the cluster has reached the limit of {} offsets in plain topics",
+                limits.offsets
+            )
+        } else {
+            return Ok(moves);
+        };
+        Err(Code::INVALID_COMMIT_OFFSET_SIZE.with_reason(reason))
+    }
+
+    /// Returns the updates for the offsets whose partitions exist, and stores their metadata in the group.
+    fn moves(&self, name: &str, group: &mut Group, offsets: Vec<Committed>) -> OffsetUpdates {
         let consumers = self.machine.consumers();
         group.metadata.retain(|stream, _| consumers.get(stream, name).is_some());
+        group.issued.retain(|stream| consumers.get(stream, name).is_some());
         let mut moves = OffsetUpdates::new();
-        let catalog = &self.machine.catalog;
         for committed in offsets {
-            let unknown = Code::UNKNOWN_TOPIC_OR_PARTITION;
-            let source = catalog.source(&committed.topic).ok_or(unknown)?;
-            let stream = source.stream(committed.partition).ok_or(unknown)?;
-            let permission = source.commit_permission(name);
-            self.require(caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
+            let source = self.machine.catalog.source(&committed.topic);
+            let Some(stream) = source.and_then(|source| source.stream(committed.partition)) else {
+                continue;
+            };
             let Committed { offset, metadata, .. } = committed;
-            if metadata.is_empty() {
+            if metadata.is_empty() || (offset.is_none() && self.machine.catalog.has(Feature::GroupLimits)) {
                 group.metadata.remove(&stream)
             } else {
                 group.metadata.insert(stream.clone(), metadata)
             };
+            if offset.is_some() && !is_partition(&stream) && consumers.get(&stream, name).is_none() {
+                group.issued.insert(stream.clone());
+            }
             moves.push((stream, offset));
         }
-        let new = moves
-            .iter()
-            .filter(|(stream, offset)| offset.is_some() && consumers.get(stream, name).is_none());
-        let (of_partitions, others): (Vec<_>, Vec<_>) = new.partition(|(stream, _)| is_partition(stream));
-        if group.metadata.to_bytes().len() > limits::GROUP_METADATA_BYTES_MAX
-            || (!others.is_empty() && consumers.count() + others.len() > limits::CONSUMERS_MAX)
-            || (!of_partitions.is_empty()
-                && consumers.count_of_partitions() + of_partitions.len() > limits::GROUP_OFFSETS_MAX)
-        {
-            return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
-        }
-        group.issued.retain(|stream| consumers.get(stream, name).is_some());
-        group
-            .issued
-            .extend(others.into_iter().map(|(stream, _)| stream.clone()));
-        Ok(moves)
+        moves
     }
 
     fn move_consumers(&mut self, name: &str, moves: OffsetUpdates) {
@@ -200,12 +285,17 @@ impl ApplyContext<'_, '_> {
     }
 }
 
+fn check_name(name: &str) -> Result<(), Code> {
+    let is_valid = !name.is_empty() && name.len() <= limits::TOPIC_NAME_BYTES_MAX && !name.contains(char::is_control);
+    is_valid.then_some(()).ok_or(Code::INVALID_GROUP_ID)
+}
+
 /// Returns the limit on the encoded size of a group's members after `step`. The limit never prevents a rebalance from
 /// completing or a member from leaving.
-fn bytes_max(step: &GroupStep) -> usize {
+fn bytes_max(step: &GroupStep, group_bytes: usize) -> usize {
     match step {
-        GroupStep::Join { is_new: true, .. } => limits::GROUP_BYTES_MAX / 2,
-        GroupStep::Join { .. } | GroupStep::Assign { .. } => limits::GROUP_BYTES_MAX,
+        GroupStep::Join { is_new: true, .. } => group_bytes / 2,
+        GroupStep::Join { .. } | GroupStep::Assign { .. } => group_bytes,
         GroupStep::Commit { .. }
         | GroupStep::Leave { .. }
         | GroupStep::Evict { .. }

@@ -1,9 +1,10 @@
-//! The replicated state of Kafka clients: topics, idempotent producers and consumer groups.
+//! The replicated state of Kafka clients: topics, producers, transactions and consumer groups.
 //!
 //! A partition is a stream, and a group's offset in a partition is a named consumer. This module does not parse Kafka's
 //! wire format: the node that received the request has already validated and decoded it.
 
 mod append_times;
+mod brokers;
 mod cleaning;
 mod commands;
 mod compacted;
@@ -11,6 +12,7 @@ mod config;
 mod copy;
 mod digests;
 mod groups;
+mod level_limits;
 pub(crate) mod model;
 mod produce;
 mod producers;
@@ -19,12 +21,14 @@ mod rows;
 pub(crate) mod samples;
 mod source;
 mod topic;
+mod transactions;
 
 pub use crate::streams::model::is_partition;
 pub use compacted::records;
-pub use config::{CONFIGS, Config};
+pub use config::{CONFIGS, Config, ConfigValues};
 pub use copy::{BatchRead, CLIENT_STATE_PREFIX, TopicDifference};
 pub use groups::group_permission;
+pub use model::brokers::{Brokers, Listeners};
 pub use model::code::{Code, KafkaError, OperationResult};
 pub use model::group::{Group, Identity, Member, Phase};
 pub use model::operation::{
@@ -32,7 +36,11 @@ pub use model::operation::{
 };
 pub use model::state::{AppendTimes, Extent, State};
 pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
+pub use model::transaction::{
+    Aborted, ProducerEpoch, Transaction, TransactionRole, TransactionStatus, TransactionStep,
+};
 pub use source::{COMMANDS, Source};
+pub use transactions::{aborted, transactions};
 
 use crate::log::codec::Codec;
 use crate::security::model::action;
@@ -130,8 +138,13 @@ impl Machine {
             let caller = caller.as_ref();
             let done = match operation {
                 Operation::NewProducer => entry.new_producer(position, caller),
-                Operation::Produce { produce } => entry.produce(caller, produce),
+                Operation::Produce { produce } => entry.produce(caller, produce, false),
                 Operation::Group { group, step } => entry.step_group(caller, &group, step),
+                Operation::Transaction { id, step } => entry.step_transaction(position, caller, &id, step),
+                Operation::SetOffline { nodes } => entry.update_brokers(|brokers| brokers.offline = nodes),
+                Operation::Advertise { node, listeners } => {
+                    entry.update_brokers(|brokers| drop(brokers.listeners.insert(node, listeners)))
+                }
             };
             let reply = match done {
                 Ok(number) => Ok(number),

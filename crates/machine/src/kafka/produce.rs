@@ -2,12 +2,17 @@
 
 use bytes::Bytes;
 
-use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source};
+use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source, TransactionRole};
 use crate::log::codec::put_bytes;
-use crate::{Action, Caller, Offset, Right};
+use crate::{Action, Caller, Offset, Right, StateError};
 
 impl ApplyContext<'_, '_> {
-    pub(super) fn produce(&mut self, caller: Option<&Caller>, produce: Produce) -> Result<u64, OperationError> {
+    pub(super) fn produce(
+        &mut self,
+        caller: Option<&Caller>,
+        produce: Produce,
+        is_transactional: bool,
+    ) -> Result<u64, OperationError> {
         let Produce {
             topic,
             partition,
@@ -23,7 +28,16 @@ impl ApplyContext<'_, '_> {
             ProducePayload::Batch { count, .. } => *count,
             ProducePayload::Records { records } => records.len() as u32,
         };
+        let producer = sequenced.map(|sequenced| sequenced.producer);
+        let role = match producer {
+            Some(producer) if is_transactional => TransactionRole::Data { producer },
+            Some(_) | None => TransactionRole::None,
+        };
         let append = |entry: &mut Self| {
+            if !is_transactional && producer.is_some_and(|producer| entry.machine.kafka.is_open(&stream, producer)) {
+                let reason = "the producer has an open transaction, but the batch is not transactional";
+                return Err(Code::INVALID_TXN_STATE.with_reason(reason).into());
+            }
             if let Source::Plain(_) = source {
                 entry.require(
                     caller,
@@ -40,10 +54,10 @@ impl ApplyContext<'_, '_> {
                     entry.run_commands(caller, application, &records)
                 }
                 (Source::Plain(topic), ProducePayload::Records { records }) if topic.is_compacted() => {
-                    entry.append_records(topic, &stream, records)
+                    entry.append_records(topic, &stream, records, role)
                 }
                 (Source::Plain(topic), ProducePayload::Batch { bytes, .. }) if !topic.is_compacted() => {
-                    let base = entry.append_batch(stream.clone(), count, bytes);
+                    let base = entry.append_batch(&stream, count, bytes, role)?;
                     entry.record_append_time(topic, &stream, base)?;
                     Ok(base)
                 }
@@ -59,15 +73,20 @@ impl ApplyContext<'_, '_> {
         Ok(base.0)
     }
 
-    pub(super) fn append_batch(&mut self, stream: String, count: u32, batch: Bytes) -> Offset {
-        // The batch's bytes come from the entry, so nodes only need to compare its destination.
+    pub(super) fn append_batch(
+        &mut self,
+        stream: &str,
+        count: u32,
+        batch: Bytes,
+        role: TransactionRole,
+    ) -> Result<Offset, StateError> {
+        // The batch's bytes follow from the entry, so nodes only need to compare its destination.
         put_bytes(stream.as_bytes(), &mut self.machine.trail);
-        let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
-        self.world.txn.emit_batch(&stream, base, batch);
-        self.machine
-            .position
-            .streams
-            .insert(stream, Offset(base.0 + u64::from(count)));
-        base
+        let ends = &mut self.machine.position.streams;
+        let base = ends.get(stream).copied().unwrap_or_default();
+        ends.insert(stream.to_owned(), Offset(base.0 + u64::from(count)));
+        self.world.txn.emit_batch(stream, base, batch);
+        self.track(stream, base, role)?;
+        Ok(base)
     }
 }

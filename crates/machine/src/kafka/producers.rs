@@ -3,7 +3,7 @@
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
-use super::{ApplyContext, Code, OperationError, Sequenced, Topic, name_of};
+use super::{ApplyContext, Code, OperationError, ProducerEpoch, Sequenced, Topic, name_of};
 use crate::log::codec::Codec;
 use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
 
@@ -46,6 +46,39 @@ impl ApplyContext<'_, '_> {
         if !self.machine.catalog.allows(caller, &Action::to(Right::Send)) {
             self.require(caller, &Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
         }
+        let id = self.producer_id(position);
+        self.record_use(id, caller, true)?;
+        self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
+        Ok(id)
+    }
+
+    /// Returns an unused id that is short enough for a transactional producer.
+    pub(super) fn new_transactional_producer(&self, position: usize) -> Result<ProducerEpoch, StateError> {
+        let mut id = self.producer_id(position) & ProducerEpoch::ID_MASK;
+        while self
+            .get::<Producer>(&Kind::Producer.key(&[&id.to_be_bytes()]))?
+            .is_some()
+        {
+            id = (id + 1) & ProducerEpoch::ID_MASK;
+        }
+        Ok(ProducerEpoch { id, epoch: 0 })
+    }
+
+    /// Assigns a transactional producer's id to a principal. Its new epoch starts at sequence number 0.
+    pub(super) fn register_producer(&mut self, id: u64, principal: &str) -> Result<(), StateError> {
+        let key = Kind::Producer.key(&[&id.to_be_bytes()]);
+        if self.get::<Producer>(&key)?.is_none() {
+            self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
+        }
+        let producer = Producer {
+            principal: principal.to_owned(),
+            used: self.machine.time(),
+            has_full_history: true,
+        };
+        self.put(&key, &producer)
+    }
+
+    fn producer_id(&self, position: usize) -> u64 {
         let number = self
             .index
             .0
@@ -53,10 +86,7 @@ impl ApplyContext<'_, '_> {
             .wrapping_add(position as u64);
         // The seed makes these producer ids differ from those of other clusters, and from those that were issued by
         // entries lost in a recovery.
-        let id = (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64);
-        self.record_use(id, caller, true)?;
-        self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
-        Ok(id)
+        (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64)
     }
 
     fn record_use(&mut self, id: u64, caller: Option<&Caller>, is_whole: bool) -> Result<(), StateError> {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::ApplyContext;
 use super::model::state::State;
+use super::model::transaction::Transaction;
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::system::{KAFKA_TABLE, decode};
@@ -33,6 +34,18 @@ pub(super) enum Kind {
     AppendTimes = 8,
     /// The stream of a compacted partition.
     Digest = 9,
+    /// The transactional id.
+    Transaction = 10,
+    /// The transactional id of an open transaction.
+    OpenTransaction = 11,
+    /// The stream of a partition.
+    PartitionTransactions = 12,
+    /// The stream of a partition, a zero byte, and the offset of the transaction's marker.
+    Aborted = 13,
+    /// The stream of a compacted partition.
+    TimeIndex = 14,
+    /// Nothing.
+    Brokers = 15,
 }
 
 impl Kind {
@@ -46,6 +59,10 @@ impl Kind {
 impl State {
     pub(crate) fn load(rows: &dyn StateRead) -> Result<State, StateError> {
         Ok(State {
+            time_indexes: Arc::new(shared(by_name(rows, Kind::TimeIndex)?)),
+            open_transactions: Arc::new(shared(open_transactions(rows)?)),
+            partition_transactions: Arc::new(shared(by_name(rows, Kind::PartitionTransactions)?)),
+            brokers: Arc::new(read(rows, &Kind::Brokers.key(&[]))?.unwrap_or_default()),
             groups: Arc::new(shared(by_name(rows, Kind::Group)?)),
             append_times: Arc::new(shared(by_name(rows, Kind::AppendTimes)?)),
             extents: Arc::new(by_name(rows, Kind::Extent)?),
@@ -55,10 +72,24 @@ impl State {
     }
 }
 
-fn shared<T>(values: BTreeMap<String, T>) -> BTreeMap<String, Arc<T>> {
+fn open_transactions(rows: &dyn StateRead) -> Result<BTreeMap<String, Transaction>, StateError> {
+    let mut open = BTreeMap::new();
+    for id in by_name::<bool>(rows, Kind::OpenTransaction)?.into_keys() {
+        let transaction = read(rows, &Kind::Transaction.key(&[id.as_bytes()]))?;
+        open.extend(transaction.map(|transaction| (id, transaction)));
+    }
+    Ok(open)
+}
+
+fn read<T: Codec>(rows: &dyn StateRead, key: &[u8]) -> Result<Option<T>, StateError> {
+    let row = rows.get(KAFKA_TABLE, key)?;
+    row.map(|row| decode(key, &row.document)).transpose()
+}
+
+fn shared<K: From<String> + Ord, T>(values: BTreeMap<String, T>) -> BTreeMap<K, Arc<T>> {
     values
         .into_iter()
-        .map(|(name, value)| (name, Arc::new(value)))
+        .map(|(name, value)| (name.into(), Arc::new(value)))
         .collect()
 }
 
@@ -116,8 +147,7 @@ pub(super) fn number_in(rest: &[u8]) -> u64 {
 
 impl ApplyContext<'_, '_> {
     pub(super) fn get<T: Codec>(&self, key: &[u8]) -> Result<Option<T>, StateError> {
-        let row = self.world.txn.get(KAFKA_TABLE, key)?;
-        row.map(|row| decode(key, &row.document)).transpose()
+        read(&*self.world.txn, key)
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &impl Codec) -> Result<(), StateError> {

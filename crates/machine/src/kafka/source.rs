@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Topic;
 use super::model::topic::replies_of;
-use crate::{Action, Catalog, Right, feed_of};
+use crate::{Action, Caller, Catalog, Index, Right, feed_of};
 
 /// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
@@ -112,6 +112,34 @@ impl Catalog {
             names.extend(feeds.values().map(|feed| feed_of(application, &feed.table)));
         }
         names
+    }
+
+    /// Returns whether a list of all topics includes `name` for this caller. It does if the caller has a right on that
+    /// topic, or an explicit `see` grant.
+    #[must_use]
+    pub fn lists_topic(&self, caller: Option<&Caller>, name: &str) -> bool {
+        let rights = [Right::Produce, Right::Create, Right::Manage].map(|right| Action::with(right, name));
+        let send = name
+            .strip_suffix(COMMANDS)
+            .map(|application| Action::with(Right::Send, application));
+        let read = self
+            .source(name)
+            .filter(|_| send.is_none())
+            .map(Source::read_permission);
+        let mut actions = rights
+            .into_iter()
+            .chain(send)
+            .chain([read.unwrap_or(Action::to_follow(name))]);
+        actions.any(|action| self.allows(caller, &action)) || self.cluster.access.has_explicit_see(caller)
+    }
+
+    /// Returns the number that distinguishes a topic from earlier topics of the same name. A migration and a restore
+    /// preserve it. It is 0 for the topics of applications.
+    #[must_use]
+    pub fn topic_incarnation(&self, name: &str) -> Index {
+        self.topics
+            .get(name)
+            .map_or(Index(0), |topic| self.origin_of_topic(topic).id)
     }
 
     /// Returns the plain topic and partition number that `stream` belongs to.

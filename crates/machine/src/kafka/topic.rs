@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use super::cleaning::Expiry;
 use super::model::topic::{ChangeTopic, REPLIES, Topic, TopicStep};
-use super::source::COMMANDS;
-use super::{ApplyContext, config};
-use crate::{Catalog, Decision, Index, Machine, Offset, Stop, TrimStreams, World, limits, refused};
+use super::source::{COMMANDS, Source};
+use super::{ApplyContext, Config, config};
+use crate::{
+    AUDIT_STREAM, Catalog, Decision, Feature, Index, Machine, Offset, Stop, TrimStreams, World, limits, refused,
+};
 
 impl ChangeTopic {
     /// Validates the change without applying it. Returns the topic as it would be after an entry at `index`, or the
@@ -25,7 +27,7 @@ impl ChangeTopic {
                     id: index,
                     ..Topic::default()
                 };
-                altered(catalog, empty, Some(*partitions), configs)
+                altered(catalog, empty, Some(*partitions), configs, false)
             }
             (_, None) if catalog.source(name).is_some() => Err(refused(
                 "topic_invalid",
@@ -36,16 +38,63 @@ impl ChangeTopic {
                 format!("topic {name:?} does not exist: `seachange topic list` lists the topics"),
             )),
             (TopicStep::Alter { partitions, configs }, Some(before)) => {
-                let topic = altered(catalog, before.clone(), *partitions, configs)?;
-                if topic.is_compacted() != before.is_compacted() {
-                    let reason = "compaction cannot be changed after a topic is created: create another topic, and copy the \
-                         records";
+                let topic = altered(catalog, before.clone(), *partitions, configs, false)?;
+                if topic.is_compacted() != before.is_compacted() && !catalog.has(Feature::TopicConfigs) {
+                    let reason = "compaction cannot be changed after a topic is created: raise the cluster to level 3 if the \
+                         topic is empty, or create another topic and copy the records";
                     return Err(refused("topic_config_invalid", reason));
                 }
                 Ok(topic)
             }
             (TopicStep::Trim { .. } | TopicStep::Delete, Some(topic)) => Ok(topic.clone()),
         }
+    }
+
+    /// Refuses a change that would not give the client what it expects. The leader checks this before it proposes the
+    /// entry, so the check also applies at the levels at which apply would accept the change.
+    ///
+    /// # Errors
+    /// Returns the refusal.
+    pub fn precheck(&self, catalog: &Catalog) -> Result<(), Decision> {
+        let (name, max) = (&self.topic, catalog.kafka_batch_bytes_max());
+        let (TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. }) = &self.step else {
+            return Ok(());
+        };
+        if let TopicStep::Create { .. } = self.step
+            && let Some(owner) = reserved_for(catalog, name)
+        {
+            let reason = format!("the topic name {name} is reserved for {owner}: choose another name");
+            return Err(refused("topic_invalid", reason));
+        }
+        let requested = configs.get(Config::BATCH_BYTES.name).and_then(Option::as_deref);
+        let stored = catalog.topics.get(name).map(|topic| topic.text(Config::BATCH_BYTES));
+        let bytes = requested.filter(|_| requested != stored);
+        if bytes.and_then(|bytes| bytes.trim().parse::<u64>().ok()) > Some(max as u64) {
+            let reason = format!(
+                "max.message.bytes exceeds the largest batch that the cluster can store at level {}: set at most {max} \
+                 ({} MiB)",
+                catalog.cluster.level,
+                max >> 20
+            );
+            return Err(refused("topic_config_invalid", reason));
+        }
+        Ok(())
+    }
+
+    /// Refuses a change of the cleanup policy that would require converting records. `end_of` returns the end offset of
+    /// a stream, and `after` is the result of [`ChangeTopic::outcome`].
+    ///
+    /// # Errors
+    /// Returns the refusal.
+    pub fn check_policy(catalog: &Catalog, after: &Topic, end_of: impl Fn(&str) -> Offset) -> Result<(), Decision> {
+        let before = catalog.topics.get(&after.name);
+        let changes = before.is_some_and(|before| before.is_compacted() != after.is_compacted());
+        if changes && after.streams().any(|stream| end_of(&stream) > Offset(0)) {
+            let reason = "compaction cannot be changed after a record has been written: create another topic, and copy \
+                 the records";
+            return Err(refused("topic_config_invalid", reason));
+        }
+        Ok(())
     }
 
     /// Refuses a change that would make a topic differ from that of another cluster. A copy may be deleted, because the
@@ -70,8 +119,42 @@ impl ChangeTopic {
     }
 }
 
+/// Returns what a name is reserved for, if it is not the name of a listed topic.
+fn reserved_for(catalog: &Catalog, name: &str) -> Option<&'static str> {
+    const INTERNAL: [&str; 5] = [
+        "__cluster_metadata",
+        "__consumer_offsets",
+        "__remote_log_metadata",
+        "__share_group_state",
+        "__transaction_state",
+    ];
+    match catalog.source(name) {
+        None if INTERNAL.contains(&name) => Some("one of Kafka's internal topics, which Seachange does not have"),
+        _ if is_free_audit_version(catalog, name) => None,
+        Some(Source::Stream {
+            stream: AUDIT_STREAM, ..
+        }) => Some("the cluster's audit stream"),
+        Some(Source::Stream { version: Some(_), .. }) => Some("a version of an application's stream"),
+        Some(Source::Plain(_) | Source::Stream { .. } | Source::Commands { .. }) | None => None,
+    }
+}
+
+/// Returns whether `name` is `audit.vN` and can become a plain topic. Audit events have only one version, so no reader
+/// needs that name.
+fn is_free_audit_version(catalog: &Catalog, name: &str) -> bool {
+    let source = catalog.source(name);
+    let is_version = matches!(
+        source,
+        Some(Source::Stream {
+            stream: AUDIT_STREAM,
+            version: Some(_)
+        })
+    );
+    is_version && catalog.has(Feature::TopicConfigs)
+}
+
 fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
-    if catalog.source(name).is_some() {
+    if catalog.source(name).is_some() && !is_free_audit_version(catalog, name) {
         return Err(refused("topic_exists", format!("topic {name} already exists")));
     }
     check_name(name)
@@ -94,6 +177,7 @@ pub(super) fn altered(
     mut topic: Topic,
     partitions: Option<u32>,
     configs: &BTreeMap<String, Option<String>>,
+    is_copy: bool,
 ) -> Result<Topic, Decision> {
     if let Some(wanted) = partitions {
         let (has, max) = (topic.partitions, limits::PARTITIONS_MAX);
@@ -112,12 +196,17 @@ pub(super) fn altered(
         topic.partitions = wanted;
     }
     for (name, value) in configs {
-        let value = value.as_ref().map(|value| config::checked(name, value)).transpose();
+        let value = value
+            .as_ref()
+            .map(|value| config::checked(catalog, name, value, is_copy))
+            .transpose();
         match value.map_err(|reason| refused("topic_config_invalid", reason))? {
             Some(value) => topic.configs.insert(name.clone(), value),
             None => topic.configs.remove(name),
         };
     }
+    let combination = topic.check_combination();
+    combination.map_err(|reason| refused("topic_config_invalid", reason))?;
     Ok(topic)
 }
 
@@ -134,6 +223,10 @@ impl Machine {
         };
         match request.step {
             TopicStep::Create { .. } | TopicStep::Alter { .. } => {
+                let (catalog, entry) = (self.catalog.clone(), ApplyContext::new(self, index, world));
+                if let Err(refusal) = ChangeTopic::check_policy(&catalog, &topic, |stream| entry.end_of(stream)) {
+                    return Ok(refusal);
+                }
                 self.mark_topic_modified(&topic.name);
                 self.catalog_mut().topics.insert(topic.name.clone(), topic);
             }
@@ -155,10 +248,12 @@ impl Machine {
     }
 
     pub(super) fn delete_topic(&mut self, index: Index, topic: &Topic, world: &mut World<'_>) -> Result<(), Stop> {
+        ApplyContext::new(self, index, world).drop_staged_offsets(&topic.name)?;
         // The rows of a compacted topic are deleted incrementally after the topic has been removed.
         for stream in topic.streams() {
             self.consumers.remove_all(&stream);
             ApplyContext::new(self, index, world).delete_append_times(&stream)?;
+            ApplyContext::new(self, index, world).forget_open(&stream)?;
             if let Some(end) = self.position.streams.get(&stream).copied() {
                 // Moving the start to the end deletes the records. The stream itself is removed when it expires.
                 self.stream_starts_mut().insert(stream.clone(), end);

@@ -132,7 +132,7 @@ kinds! {
     };
     Streams "streams" => RECORDS;
     Topics "topics" => RECORDS;
-    Producers "Kafka producers" => CLIENT_STATE;
+    Producers "Kafka producers and transactions" => CLIENT_STATE;
     Groups "Kafka consumer groups" => CLIENT_STATE;
     Consumers "consumers" => CLIENT_STATE;
     PendingTimers "pending timers" => CLIENT_STATE;
@@ -150,6 +150,7 @@ kinds! {
     Tls "TLS settings" => Treatment::Local("each cluster has its own certificates");
     AuditLog "audit log" => Treatment::Local("it records the requests to one cluster");
     Statistics "usage statistics and replica digests" => Treatment::Local("they describe one cluster's activity");
+    OffloadRecords "locations of offloaded segments" => Treatment::Local("the target offloads its own copy of the records");
     Migrations "migrations and journals" => Treatment::Local("they describe one cluster's relation to others");
 }
 
@@ -167,7 +168,8 @@ fields!(Machine {
     sessions: [Sessions],
     consumers: [Consumers],
     usage: [Statistics],
-    kafka: [Topics, Groups],
+    kafka: [Topics, Producers, Groups, Members],
+    tiering: [OffloadRecords],
     tracking: [Migrations],
     starts: [Streams, Topics, Feeds],
     starts_dirty: [],
@@ -239,6 +241,7 @@ fields!(ClusterCatalog {
     admission: [Members],
     certificates: [Tls],
     backup_configurations: [Members],
+    scram_sha512: [Tokens],
 });
 
 const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
@@ -251,6 +254,7 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
         StateKind::ExpiryTimes,
     ],
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
+    ReservedTable::Tiering => &[StateKind::OffloadRecords],
     ReservedTable::ClientState | ReservedTable::Origins => &[StateKind::Migrations],
 };
 

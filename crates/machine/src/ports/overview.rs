@@ -129,6 +129,10 @@ pub enum ProblemKind {
     FinalizeIncomplete,
     /// Two clusters accept writes, although one has taken over from the other.
     SplitBrain,
+    /// A request of a Kafka client was recently rejected at a limit on groups, offsets or transactions.
+    KafkaLimit,
+    /// A node cannot use the bucket of tiered storage.
+    TieringFailing,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{Pending, ReadError};
-use crate::kafka::{Record, State};
+use crate::kafka::{Aborted, Record, State, Transaction};
 use crate::{Index, NodeId, Offset, TimeMs};
 
 /// Records in their stored form.
@@ -14,13 +14,14 @@ use crate::{Index, NodeId, Offset, TimeMs};
 pub enum Fetched {
     /// Whole record batches. The first one may start before the requested offset.
     Batches(Bytes),
-    /// Individual records, whose offsets may have gaps.
-    Records(Vec<(Offset, Record)>),
+    /// Individual records, whose offsets may have gaps. A transaction marker or an aborted record is `None`.
+    Records(Vec<(Offset, Option<Record>)>),
 }
 
 /// Access to streams as Kafka partitions. A stream that has never been written is empty.
 pub trait Topics: Send + Sync {
-    /// Returns the state of groups and compacted partitions, and the index that it reflects.
+    /// Returns the in-memory state, and the index that it reflects. The partitions' transactions in it are at least as
+    /// recent as the result of any earlier call to [`Topics::extent`].
     fn state(&self) -> (Index, State);
     /// Returns the members that are not responding. Only the leader has this information.
     fn unresponsive_members(&self) -> BTreeSet<NodeId>;
@@ -30,4 +31,10 @@ pub trait Topics: Send + Sync {
     fn near(&self, stream: &str, time: TimeMs) -> Offset;
     /// Reads about `bytes_max` bytes of records, starting at `from`. Returns at least one record if any exists.
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>>;
+    /// Estimates the size of the records from `from` to the end of a stream.
+    fn bytes_from(&self, stream: &str, from: Offset) -> u64;
+    /// Returns the aborted transactions that overlap `offsets`, in the order of their markers.
+    fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>>;
+    /// Returns at most `count` transactional ids from `from` on, in order. Returns at least one if any exists.
+    fn transactions(&self, from: String, count: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>>;
 }

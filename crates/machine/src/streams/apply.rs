@@ -3,12 +3,20 @@
 use super::model::{Commit, Refusal, unknown_consumer};
 use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, CommitConsumer, Decision, Index, Offset, PinConsumer, RemoveConsumer, Stage, Stop, TrimStreams, refused,
+    Catalog, CommitConsumer, Decision, Feature, Index, Offset, PinConsumer, RemoveConsumer, Stage, Stop, TrimStreams,
+    refused,
 };
 
 impl Machine {
     pub(crate) fn commit_consumer(&mut self, index: Index, commit: &CommitConsumer) -> Decision {
         let time = self.position.time;
+        let is_new = self.consumers.shared().get(&commit.stream, &commit.consumer).is_none();
+        let groups = self.kafka.groups.values();
+        let exempt = if is_new && self.catalog.has(Feature::GroupLimits) {
+            groups.map(|group| group.issued.len()).sum()
+        } else {
+            0
+        };
         let moved = self.extent(&commit.stream).and_then(|(start, end)| {
             let commit = Commit {
                 stream: &commit.stream,
@@ -16,6 +24,7 @@ impl Machine {
                 offset: commit.offset,
                 expected: commit.expected,
                 reset: commit.reset,
+                exempt,
             };
             self.consumers.commit(&commit, start, end, time)
         });

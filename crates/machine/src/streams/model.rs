@@ -83,6 +83,8 @@ pub(crate) struct Commit<'a> {
     pub(crate) offset: Offset,
     pub(crate) expected: Option<Offset>,
     pub(crate) reset: bool,
+    /// The number of existing consumers that do not count toward the limit, because Kafka groups created them.
+    pub(crate) exempt: usize,
 }
 
 /// A stable error code and a human-readable message.
@@ -127,7 +129,7 @@ impl ConsumerStore {
         if known.is_none_or(|known| known.offset != offset) {
             check_move(commit, known.map(|known| known.offset), start, end)?;
         }
-        if known.is_none() && self.shared.count() >= limits::CONSUMERS_MAX {
+        if known.is_none() && self.shared.count().saturating_sub(commit.exempt) >= limits::CONSUMERS_MAX {
             let reason = format!(
                 "the cluster has reached the limit of {} consumers: remove an unused one (seachange consumer list, \
                  seachange consumer remove)",
@@ -280,6 +282,7 @@ mod tests {
             offset: Offset(offset),
             expected: expected.map(Offset),
             reset,
+            exempt: 0,
         };
         let done = consumers.commit(&commit, Offset(5), Offset(20), TimeMs(7));
         done.map_err(|(code, _)| code)
@@ -341,6 +344,7 @@ mod tests {
                 offset: Offset(0),
                 expected: None,
                 reset: false,
+                exempt: 0,
             };
             consumers
                 .commit(&commit, Offset(0), Offset(0), TimeMs(1))

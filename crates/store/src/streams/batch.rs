@@ -86,12 +86,12 @@ pub fn header(bytes: &[u8]) -> Result<Header, Error> {
     validate(&record_batch::Header::parse(bytes)?)
 }
 
-/// Checks that a batch can belong to a stream: it has consecutive offsets, and is neither empty nor transactional.
+/// Checks that a batch can belong to a stream: it has consecutive offsets and known attributes, and is not empty.
 #[inline]
 fn validate(stored: &record_batch::Header) -> Result<Header, Error> {
     let base = u64::try_from(stored.base_offset).map_err(|_| "batch offset is negative")?;
     let bytes = stored.total_size()?;
-    if stored.has_transaction_attributes() {
+    if stored.has_unknown_attributes() {
         return Err("batch has unsupported attributes");
     }
     if stored.count <= 0 || stored.count - 1 != stored.last_offset_delta {

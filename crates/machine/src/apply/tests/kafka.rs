@@ -43,6 +43,19 @@ impl Run {
         self.request_as("bob", operation)
     }
 
+    /// Applies the operations in one entry.
+    pub(super) fn operate_all(&mut self, operations: impl IntoIterator<Item = Operation>) -> Vec<Result<u64, Code>> {
+        let caller = || Some(Caller::named("bob"));
+        let requests = operations.into_iter().map(|operation| Request {
+            caller: caller(),
+            operation,
+        });
+        match self.control(Body::Kafka(requests.collect())) {
+            Decision::Completed(replies) => Vec::from_iter(replies.into_iter().map(|it| it.map_err(|it| it.code))),
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// Restarts from the saved state, advances time by `ms`, and runs the cleanup steps that the leader would propose.
     pub(super) fn clean_after(&mut self, ms: u64) {
         self.machine.save(&mut self.rows);
@@ -387,4 +400,38 @@ fn batch_with_an_internal_command_is_rejected() {
         Err(Code::INVALID_RECORD)
     );
     assert_eq!(run.operate(commands(&["put=a 1"])), Ok(0));
+}
+
+#[test]
+fn batch_limit_depends_on_the_level() {
+    for (level, batch_max, entry_max) in [
+        (2, KAFKA_BATCH_BYTES_MAX, ENTRY_BYTES_MAX),
+        (3, LARGE_KAFKA_BATCH_BYTES_MAX, LARGE_ENTRY_BYTES_MAX),
+    ] {
+        let run = Run::at(Level(level));
+        let catalog = run.machine.catalog();
+        let is_accepted = |bytes: usize| {
+            let configs = [("max.message.bytes".into(), Some(bytes.to_string()))].into();
+            let (topic, step) = ("t".into(), TopicStep::Create { partitions: 1, configs });
+            ChangeTopic { topic, step }.precheck(catalog).is_ok()
+        };
+        assert!(is_accepted(batch_max) && !is_accepted(batch_max + 1));
+        let limits = [Body::Kafka(Vec::new()), Body::Tick].map(|body| catalog.entry_bytes_max(&body));
+        assert_eq!(limits, [entry_max, ENTRY_BYTES_MAX]);
+    }
+}
+
+#[test]
+fn new_configs_require_level_3() {
+    for (level, expected) in [
+        (2, ["topic_config_invalid", "done"]),
+        (3, ["done", "topic_config_invalid"]),
+    ] {
+        let mut run = Run::at(Level(level));
+        let unknown_before = run.create("a", 1, &[("compression.zstd.level", "3")]);
+        assert_eq!(
+            [unknown_before, run.create("b", 1, &[("segment.ms", "soon")])],
+            expected
+        );
+    }
 }

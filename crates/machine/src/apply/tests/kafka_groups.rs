@@ -1,9 +1,9 @@
 //! Tests of Kafka consumer groups.
 
 use super::Run;
-use crate::Offset;
 use crate::kafka::*;
 use crate::limits::*;
+use crate::{Level, Offset};
 
 impl Run {
     fn in_group(&mut self, step: GroupStep) -> Result<u64, Code> {
@@ -202,4 +202,85 @@ fn offset_metadata_has_separate_limit() {
     );
     assert_eq!(run.in_group(with(GROUP_METADATA_BYTES_MAX - 100)), Ok(0));
     assert_eq!(run.in_group(join("a", None, &["range"])), Ok(1));
+}
+
+/// Builds the join of a static member that subscribes to `topics`, followed by data that differs in every start.
+fn subscribe(id: &str, topics: &[String]) -> GroupStep {
+    let mut bytes = [&[0, 0][..], &(topics.len() as u32).to_be_bytes()].concat();
+    for topic in topics {
+        bytes.extend([&(topic.len() as u16).to_be_bytes()[..], topic.as_bytes()].concat());
+    }
+    bytes.extend(id.bytes());
+    let mut step = join(id, id.split('-').next(), &[]);
+    if let GroupStep::Join { member, .. } = &mut step {
+        member.protocols = ["range", "sticky"]
+            .map(|name| (name.into(), bytes.clone().into()))
+            .into();
+    }
+    step
+}
+
+#[test]
+fn static_member_with_other_topics_rebalances() {
+    for (level, topics, generation) in [(3, "b a", 1), (3, "a b c", 2), (2, "a b c", 1)] {
+        let (mut run, list) = (Run::at(Level(level)), |it: &str| {
+            Vec::from_iter(it.split(' ').map(String::from))
+        });
+        run.in_group(subscribe("a-1", &list("a b"))).unwrap();
+        run.in_group(GroupStep::Settle { generation: 0 }).unwrap();
+        let (by, assignments) = (identity("a-1", 1), Default::default());
+        run.in_group(GroupStep::Assign { by, assignments }).unwrap();
+        assert_eq!(run.in_group(subscribe("a-2", &list(topics))), Ok(generation));
+    }
+}
+
+#[test]
+fn group_can_subscribe_to_many_topics() {
+    let (mut run, topics) = (
+        Run::at(Level(3)),
+        Vec::from_iter((0..300).map(|it| format!("{it:0249}"))),
+    );
+    for member in 0..20 {
+        assert_eq!(run.in_group(subscribe(&member.to_string(), &topics)), Ok(1));
+    }
+}
+
+#[test]
+fn only_groups_with_members_count() {
+    let mut run = Run::at(Level(3));
+    run.create("t", 1, &[]);
+    let mut failures = |step: GroupStep| {
+        let operations = (0..=ACTIVE_GROUPS_MAX).map(|number| Operation::Group {
+            group: number.to_string(),
+            step: step.clone(),
+        });
+        Vec::from_iter(run.operate_all(operations).into_iter().filter_map(Result::err))
+    };
+    assert_eq!(failures(commit(None, "t", 1)), []);
+    assert_eq!(failures(join("a", None, &["range"])), [Code::GROUP_MAX_SIZE_REACHED]);
+}
+
+#[test]
+fn offsets_are_bounded_from_level_3() {
+    for (topic, partitions, max) in [("wide", 500, TOPIC_OFFSETS_MAX), ("audit", 1, STREAM_OFFSETS_MAX)] {
+        let mut run = Run::at(Level(3));
+        run.create("wide", 500, &[]);
+        let step = commit(None, topic, partitions);
+        let commits = (0..=max / partitions as usize).map(|number| Operation::Group {
+            group: number.to_string(),
+            step: step.clone(),
+        });
+        let failures = run.operate_all(commits).into_iter().filter_map(Result::err);
+        assert_eq!(Vec::from_iter(failures), [Code::INVALID_COMMIT_OFFSET_SIZE]);
+    }
+}
+
+#[test]
+fn deleted_offset_creates_no_group() {
+    let (mut run, mut step) = (Run::at(Level(3)), commit(None, "t", 1));
+    run.create("t", 1, &[]);
+    if let GroupStep::Commit { offsets, .. } = &mut step {
+        (offsets[0].offset, offsets[0].metadata) = (None, "ballast".into());
+    }
+    assert_eq!((run.in_group(step), run.machine.kafka().groups.len()), (Ok(0), 0));
 }

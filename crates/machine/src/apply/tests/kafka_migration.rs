@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::Run;
 use super::kafka::keyed;
 use crate::kafka::*;
-use crate::limits::{PRODUCER_IDLE_MS_MAX, PURGE_ROWS_MAX, TOPIC_PAGE_BYTES, TOPIC_UPDATES_MAX};
+use crate::limits::{CONSUMERS_MAX, PRODUCER_IDLE_MS_MAX, PURGE_ROWS_MAX, TOPIC_PAGE_BYTES, TOPIC_UPDATES_MAX};
 use crate::log::codec::Codec;
 use crate::migration::model::topics::{Chunk, MigrateTopics, TopicPage, TopicPageRequest};
 use crate::migration::topics::TopicMigrationOptions;
@@ -152,16 +152,22 @@ impl Run {
         let fence = source.hand_over_to(self, change, request);
         step(self, TakeoverStep::Fenced { fence });
         assert_eq!(source.create("late", 1, &[]), "not_serving");
-        let (mut key, mut has_more) = (Bytes::from_static(&[CLIENT_STATE_PREFIX]), true);
+        let (mut key, mut has_more) = (Bytes::new(), true);
         while has_more {
             let (rows, more) = source.machine.export_client_state(&key, &source.rows).unwrap();
-            (key, has_more) = (rows.last().unwrap().key.clone(), more);
+            // The source sends the Kafka state only on request, after the other state.
+            let is_kafka = key.first() == Some(&CLIENT_STATE_PREFIX);
+            has_more = more || !is_kafka;
+            key = match rows.last() {
+                Some(last) if more => last.key.clone(),
+                Some(_) | None => Bytes::from_static(&[CLIENT_STATE_PREFIX]),
+            };
             let carry = TakeoverStep::Carry {
                 time: source.machine.time(),
                 predecessors: Default::default(),
                 after: self.machine.catalog().takeover().unwrap().1.last.clone(),
                 rows,
-                all: !more,
+                all: !has_more,
             };
             step(self, carry);
         }
@@ -184,7 +190,7 @@ impl Run {
         self.machine.catalog().topics[topic].stream(0)
     }
 
-    fn records_of(&self, topic: &str) -> Vec<(Offset, Record)> {
+    fn records_of(&self, topic: &str) -> Vec<(Offset, Option<Record>)> {
         records(&self.rows, &self.stream_of(topic), Offset(0), usize::MAX).unwrap()
     }
 
@@ -479,4 +485,73 @@ proptest! {
         prop_assert!(green.catch_up_with(&blue).is_some());
         prop_assert_eq!(green.records_of("c"), blue.records_of("c"));
     }
+}
+
+#[test]
+fn open_transaction_continues_after_a_switch() {
+    for (excluded, outcome, visible) in [(&[][..], None, "2."), (&["b"], Some(Code::PRODUCER_FENCED), ".")] {
+        let (mut blue, mut green) = clusters();
+        (blue.time, green.time) = (HOUR_MS, HOUR_MS);
+        assert_eq!(
+            [blue.create("a", 1, &COMPACT), blue.create("b", 1, &COMPACT)],
+            ["done"; 2]
+        );
+        let producer = blue.init("x", None).unwrap();
+        blue.write_in(producer, 0, "a", "k=1").unwrap();
+        green.migrate_topics_from(&mut blue, excluded).unwrap();
+        green.catch_up_with(&blue).unwrap();
+        assert_eq!(green.committed("a"), "");
+
+        blue.end(producer, false, false).unwrap();
+        blue.write_in(producer, 1, "a", "k=2").unwrap();
+        blue.write_in(producer, 0, "b", "k=3").unwrap();
+        blue.clean_after(1);
+        green.catch_up_with(&blue).unwrap();
+        green.clean_after(1);
+        assert_eq!([blue.committed("a"), green.committed("a")], ["."; 2]);
+
+        green.take_topics_over_from(&mut blue);
+        assert_eq!(green.end(producer, true, false).err(), outcome);
+        green.clean_after(HOUR_MS);
+        assert_eq!(
+            green.committed("a").trim_start_matches('.'),
+            visible.trim_start_matches('.')
+        );
+        assert!(green.machine.kafka().open_transactions.is_empty());
+    }
+}
+
+#[test]
+fn stopped_migration_aborts_copied_transactions() {
+    let (mut blue, mut green) = clusters();
+    blue.create("a", 1, &COMPACT);
+    let producer = blue.init("x", None).unwrap();
+    blue.write_in(producer, 0, "a", "k=1").unwrap();
+    blue.operate(keyed("a", None, &["other=2"])).unwrap();
+    let change = green.migrate_topics_from(&mut blue, &[]).unwrap();
+    green.catch_up_with(&blue).unwrap();
+    green.stop_migration(change);
+    green.clean_after(1);
+    assert_eq!(green.committed("a"), "2.");
+}
+
+#[test]
+fn switch_keeps_every_offset_in_streams() {
+    let (mut blue, mut green) = clusters();
+    let commits = (0..=CONSUMERS_MAX).map(|number| {
+        let committed = Committed {
+            topic: "audit".into(),
+            partition: 0,
+            offset: Some(Offset(0)),
+            metadata: String::new(),
+        };
+        let (group, by, offsets) = (number.to_string(), None, vec![committed]);
+        let step = GroupStep::Commit { by, offsets };
+        Operation::Group { group, step }
+    });
+    assert!(blue.operate_all(commits).iter().all(Result::is_ok));
+    green.migrate_topics_from(&mut blue, &[]).unwrap();
+    green.catch_up_with(&blue).unwrap();
+    green.take_topics_over_from(&mut blue);
+    assert_eq!(green.machine.consumers().count(), CONSUMERS_MAX + 1);
 }

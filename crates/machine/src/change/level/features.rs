@@ -6,278 +6,142 @@
 
 use crate::Level;
 
-/// A behavior that is enabled from a certain level.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Feature {
-    /// A table that the active version does not declare retains its rows under its name.
-    KeptTables,
-    /// A session rejects a different request that reuses a sequence number.
-    RequestHashes,
-    /// The failure of a command that panicked includes the panic message.
-    PanicTexts,
-    /// A change can proceed without voters that are down.
-    AbsentVoters,
-    /// Human-readable messages are excluded from the digest, so that a new binary can reword them.
-    WordlessDigests,
-    /// Settings can be made cluster-wide.
-    Settings,
-    /// A node forwards commands to the leader over its existing peer connection.
-    PassedCommands,
-    /// Members can be removed and replaced.
-    Members,
-    /// Tables can have secondary indexes.
-    Indexes,
-    /// Tables can have change feeds.
-    Feeds,
-    /// Applications can schedule commands with timers.
-    Timers,
-    /// An upgrade can move rows between tables.
-    Moves,
-    /// A version can have a configuration in addition to its code.
-    Config,
-    /// The catalog records when each table was last written.
-    TableUse,
-    /// Rows can be migrated from another cluster.
-    Migrations,
-    /// A cluster can take over another cluster's clients.
-    Takeovers,
-    /// Roles are replicated through the log, and requests are audited.
-    Access,
-    /// Kafka topics, producers and consumer groups are supported.
-    Topics,
-    /// Session ids, producer ids, feed cursors and random numbers differ after a recovery or a restore.
-    UniqueIds,
-    /// A topic's retention counts from the later of a record's timestamp and its append time.
-    AppendTimes,
-    /// A timer records the version of its payload when it is scheduled.
-    TimerVersions,
-    /// A timer whose command fails is retained and retried.
-    FailedTimers,
-    /// A manifest can reserve commands for timers.
-    InternalCommands,
-    /// Unique indexes also compare arrays, objects, and long strings and numbers.
-    UniqueValues,
-    /// A revert reports the rows of a split table that it restores with a part missing.
-    PartialRows,
-    /// Old versions of an application move from the catalog to a table.
-    VersionArchive,
-    /// Applications are scheduled round-robin when more timers are due than one entry can run.
-    FairTimers,
-    /// An expired row cannot be read, even before it is deleted.
-    HiddenExpiredRows,
-    /// Rehearsals compare timers and expiry times.
-    RehearsedTimers,
-    /// Commands of the built-in `documents` application are authorized per collection and per referenced file.
-    CollectionGrants,
-    /// The built-in `documents` module is upgraded, and a change of expiry rules applies to existing documents.
-    DocumentsUpgrade,
-    /// Migrations read a journal of all changes, track the origin of each row, and are verified before a switch.
-    VerifiedMigrations,
-    /// Joining can be restricted to admitted names.
-    Admission,
-    /// Individual certificates can be revoked.
-    Revocation,
-    /// A role can have the right `backup`.
-    BackupRight,
-    /// Requested backups, and changes of a node's continuous backup settings, are audited.
-    BackupAudit,
-    /// Kafka producers can use transactions.
-    Transactions,
-    /// All of Kafka's topic configs are accepted and validated, and an empty topic can change its cleanup policy.
-    TopicConfigs,
-    /// An entry can contain a Kafka batch that is larger than other entries may be.
-    LargeBatches,
-    /// Empty groups do not count toward the group limit, groups can be larger, and a static member that restarts with
-    /// other topics causes a rebalance.
-    GroupLimits,
-    /// New tokens can be used with SCRAM-SHA-512.
-    ScramSha512,
-    /// A member can advertise several Kafka listeners.
-    KafkaListeners,
-    /// Closed segments of streams and topics can be moved to object storage.
-    TieredStorage,
+/// Defines [`Feature`] from one row per feature: its name, its level, and the limitation of a cluster without it.
+macro_rules! features {
+    ($($(#[$about:meta])* $name:ident $level:literal $fault:literal;)*) => {
+        /// A behavior that is enabled from a certain level.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$about])* $name,)*
+        }
+
+        impl Feature {
+            /// All features, ordered by level.
+            pub const ALL: [Feature; [$($level),*].len()] = [$(Feature::$name),*];
+
+            /// Returns the first level that has this feature.
+            #[must_use]
+            pub fn level(self) -> Level {
+                match self {
+                    $(Feature::$name => Level($level),)*
+                }
+            }
+
+            /// Returns a human-readable description of the limitation of a cluster without this feature.
+            #[must_use]
+            pub fn fault(self) -> &'static str {
+                match self {
+                    $(Feature::$name => $fault,)*
+                }
+            }
+        }
+    };
 }
 
-impl Feature {
-    /// All features, ordered by level.
-    pub const ALL: [Feature; 43] = [
-        Feature::KeptTables,
-        Feature::RequestHashes,
-        Feature::PanicTexts,
-        Feature::AbsentVoters,
-        Feature::WordlessDigests,
-        Feature::Settings,
-        Feature::PassedCommands,
-        Feature::Members,
-        Feature::Indexes,
-        Feature::Feeds,
-        Feature::Timers,
-        Feature::Moves,
-        Feature::Config,
-        Feature::TableUse,
-        Feature::Migrations,
-        Feature::Takeovers,
-        Feature::Access,
-        Feature::Topics,
-        Feature::UniqueIds,
-        Feature::AppendTimes,
-        Feature::TimerVersions,
-        Feature::FailedTimers,
-        Feature::InternalCommands,
-        Feature::UniqueValues,
-        Feature::PartialRows,
-        Feature::VersionArchive,
-        Feature::FairTimers,
-        Feature::HiddenExpiredRows,
-        Feature::RehearsedTimers,
-        Feature::CollectionGrants,
-        Feature::DocumentsUpgrade,
-        Feature::VerifiedMigrations,
-        Feature::Admission,
-        Feature::Revocation,
-        Feature::BackupRight,
-        Feature::BackupAudit,
-        Feature::Transactions,
-        Feature::TopicConfigs,
-        Feature::LargeBatches,
-        Feature::GroupLimits,
-        Feature::ScramSha512,
-        Feature::KafkaListeners,
-        Feature::TieredStorage,
-    ];
-
-    /// Returns the first level that has this feature.
-    #[must_use]
-    pub fn level(self) -> Level {
-        match self {
-            Feature::KeptTables
-            | Feature::RequestHashes
-            | Feature::PanicTexts
-            | Feature::AbsentVoters
-            | Feature::WordlessDigests
-            | Feature::Settings
-            | Feature::PassedCommands
-            | Feature::Members
-            | Feature::Indexes
-            | Feature::Feeds
-            | Feature::Timers
-            | Feature::Moves
-            | Feature::Config
-            | Feature::TableUse
-            | Feature::Migrations
-            | Feature::Takeovers
-            | Feature::Access
-            | Feature::Topics => Level(2),
-            Feature::UniqueIds
-            | Feature::AppendTimes
-            | Feature::TimerVersions
-            | Feature::FailedTimers
-            | Feature::InternalCommands
-            | Feature::UniqueValues
-            | Feature::PartialRows
-            | Feature::VersionArchive
-            | Feature::FairTimers
-            | Feature::HiddenExpiredRows
-            | Feature::RehearsedTimers
-            | Feature::CollectionGrants
-            | Feature::DocumentsUpgrade
-            | Feature::VerifiedMigrations
-            | Feature::Admission
-            | Feature::Revocation
-            | Feature::BackupRight
-            | Feature::BackupAudit
-            | Feature::Transactions
-            | Feature::TopicConfigs
-            | Feature::LargeBatches
-            | Feature::GroupLimits
-            | Feature::ScramSha512
-            | Feature::KafkaListeners
-            | Feature::TieredStorage => Level(3),
-        }
-    }
-
-    /// Returns a human-readable description of the limitation of a cluster without this feature.
-    #[must_use]
-    pub fn fault(self) -> &'static str {
-        match self {
-            Feature::KeptTables => {
-                "if a version drops a table and a later version declares it again, the table is empty and its old \
-                 rows are inaccessible"
-            }
-            Feature::RequestHashes => {
-                "a different command that reuses a session and sequence number receives the first command's reply, \
-                 and is not applied"
-            }
-            Feature::PanicTexts => {
-                "if an application panics, the command's error omits the panic message, which appears only in the \
-                 node logs"
-            }
-            Feature::AbsentVoters => "an application upgrade waits indefinitely for a voter that is down",
-            Feature::WordlessDigests => {
-                "nodes whose binaries word the same failure differently are reported as diverged"
-            }
-            Feature::Settings => {
-                "there are no cluster-wide settings, so stream retention depends on the flags of the current leader"
-            }
-            Feature::Members => "a permanently lost voter cannot be removed or replaced",
-            Feature::Indexes => "tables cannot have indexes, so applications must maintain their own",
-            Feature::Feeds => "tables have no change feeds, so clients must read a table again to detect changes",
-            Feature::Timers => "applications have no timers, so an external client must send scheduled commands",
-            Feature::Moves => "rows cannot be moved between tables, so applications must copy them",
-            Feature::Config => "versions have no configuration, so settings must be compiled into the code",
-            Feature::TableUse => "the time of a table's last write is not recorded",
-            Feature::Migrations => "rows cannot be migrated from another cluster, and must be copied manually",
-            Feature::Access => {
-                "there is no access control or audit stream, so any client that reaches a node has full access"
-            }
-            Feature::Topics => "Kafka clients are not supported",
-            Feature::UniqueIds => {
-                "after a recovery or a restore, session ids can be issued again, and a command can then be acknowledged without being applied"
-            }
-            Feature::AppendTimes => {
-                "Kafka records with timestamps older than the topic's retention, as in a backfill, are acknowledged and then deleted"
-            }
-            Feature::TimerVersions => "a timer runs as payload version 1, so an upcast can convert its payload twice",
-            Feature::FailedTimers => "a timer whose command fails is lost with its payload",
-            Feature::InternalCommands => "clients can send every command that timers can run",
-            Feature::UniqueValues => "a unique index accepts duplicate arrays, objects and strings over 1 KiB",
-            Feature::PartialRows => {
-                "reverting a table split restores a partial document, without a warning, if a row was deleted from only one of the new tables"
-            }
-            Feature::VersionArchive => "changing an application or a collection gets slower with every past change",
-            Feature::FairTimers => "a backlog of one application's timers delays the timers of all applications",
-            Feature::HiddenExpiredRows => "an expired row can be read until it is deleted",
-            Feature::RehearsedTimers => "rehearsals do not compare timers or expiry times",
-            Feature::CollectionGrants => "write access cannot be limited to individual collections",
-            Feature::DocumentsUpgrade => {
-                "documents are deleted at their old expiry time after a collection's expire_after_ms is removed or extended"
-            }
-            Feature::VerifiedMigrations => {
-                "a switch to another cluster is not verified, and its migration can miss deletions and changes of expiry times"
-            }
-            Feature::Admission => "every holder of a node certificate can join the cluster",
-            Feature::Revocation => "a certificate can be invalidated only by replacing its certificate authority",
-            Feature::BackupRight => "taking a backup requires the permission to operate the cluster",
-            Feature::BackupAudit => "backups and changes of the backup settings are not audited",
-            Feature::Transactions => "Kafka producers cannot use transactions",
-            Feature::TopicConfigs => {
-                "some of Kafka's topic configs are rejected, and an empty topic cannot be made compacted"
-            }
-            Feature::LargeBatches => "a Kafka batch is limited to 3 MiB",
-            Feature::GroupLimits => {
-                "abandoned Kafka consumer groups count toward the limit of 2,000 groups, and a static member that restarts with other topics is not assigned them"
-            }
-            Feature::ScramSha512 => "tokens cannot be used with SCRAM-SHA-512",
-            Feature::KafkaListeners => "a node can advertise only one Kafka listener",
-            Feature::TieredStorage => "all streams and topics must fit on each node's disk",
-            Feature::Takeovers => {
-                "another cluster cannot take over this cluster's clients, which must be redirected manually"
-            }
-            Feature::PassedCommands => {
-                "a follower forwards each HTTP command to the leader over a new connection, which adds latency"
-            }
-        }
-    }
+features! {
+    /// A table that the active version does not declare retains its rows under its name.
+    KeptTables 2
+        "if a version drops a table and a later version declares it again, the table is empty and its old rows are \
+         inaccessible";
+    /// A session rejects a different request that reuses a sequence number.
+    RequestHashes 2
+        "a different command that reuses a session and sequence number receives the first command's reply, and is not \
+         applied";
+    /// The failure of a command that panicked includes the panic message.
+    PanicTexts 2
+        "if an application panics, the command's error omits the panic message, which appears only in the node logs";
+    /// A change can proceed without voters that are down.
+    AbsentVoters 2 "an application upgrade waits indefinitely for a voter that is down";
+    /// Human-readable messages are excluded from the digest, so that a new binary can reword them.
+    WordlessDigests 2 "nodes whose binaries word the same failure differently are reported as diverged";
+    /// Settings can be made cluster-wide.
+    Settings 2 "there are no cluster-wide settings, so stream retention depends on the flags of the current leader";
+    /// A node forwards commands to the leader over its existing peer connection.
+    PassedCommands 2 "a follower forwards each HTTP command to the leader over a new connection, which adds latency";
+    /// Members can be removed and replaced.
+    Members 2 "a permanently lost voter cannot be removed or replaced";
+    /// Tables can have secondary indexes.
+    Indexes 2 "tables cannot have indexes, so applications must maintain their own";
+    /// Tables can have change feeds.
+    Feeds 2 "tables have no change feeds, so clients must read a table again to detect changes";
+    /// Applications can schedule commands with timers.
+    Timers 2 "applications have no timers, so an external client must send scheduled commands";
+    /// An upgrade can move rows between tables.
+    Moves 2 "rows cannot be moved between tables, so applications must copy them";
+    /// A version can have a configuration in addition to its code.
+    Config 2 "versions have no configuration, so settings must be compiled into the code";
+    /// The catalog records when each table was last written.
+    TableUse 2 "the time of a table's last write is not recorded";
+    /// Rows can be migrated from another cluster.
+    Migrations 2 "rows cannot be migrated from another cluster, and must be copied manually";
+    /// A cluster can take over another cluster's clients.
+    Takeovers 2 "another cluster cannot take over this cluster's clients, which must be redirected manually";
+    /// Roles are replicated through the log, and requests are audited.
+    Access 2 "there is no access control or audit stream, so any client that reaches a node has full access";
+    /// Kafka topics, producers and consumer groups are supported.
+    Topics 2 "Kafka clients are not supported";
+    /// Session ids, producer ids, feed cursors and random numbers differ after a recovery or a restore.
+    UniqueIds 3
+        "after a recovery or a restore, session ids can be issued again, and a command can then be acknowledged \
+         without being applied";
+    /// A topic's retention counts from the later of a record's timestamp and its append time.
+    AppendTimes 3
+        "Kafka records with timestamps older than the topic's retention, as in a backfill, are acknowledged and then \
+         deleted";
+    /// A timer records the version of its payload when it is scheduled.
+    TimerVersions 3 "a timer runs as payload version 1, so an upcast can convert its payload twice";
+    /// A timer whose command fails is retained and retried.
+    FailedTimers 3 "a timer whose command fails is lost with its payload";
+    /// A manifest can reserve commands for timers.
+    InternalCommands 3 "clients can send every command that timers can run";
+    /// Unique indexes also compare arrays, objects, and long strings and numbers.
+    UniqueValues 3 "a unique index accepts duplicate arrays, objects and strings over 1 KiB";
+    /// A revert reports the rows of a split table that it restores with a part missing.
+    PartialRows 3
+        "reverting a table split restores a partial document, without a warning, if a row was deleted from only one \
+         of the new tables";
+    /// Old versions of an application move from the catalog to a table.
+    VersionArchive 3 "changing an application or a collection gets slower with every past change";
+    /// Applications are scheduled round-robin when more timers are due than one entry can run.
+    FairTimers 3 "a backlog of one application's timers delays the timers of all applications";
+    /// An expired row cannot be read, even before it is deleted.
+    HiddenExpiredRows 3 "an expired row can be read until it is deleted";
+    /// Rehearsals compare timers and expiry times.
+    RehearsedTimers 3 "rehearsals do not compare timers or expiry times";
+    /// Commands of the built-in `documents` application are authorized per collection and per referenced file.
+    CollectionGrants 3 "write access cannot be limited to individual collections";
+    /// The built-in `documents` module is upgraded, and a change of expiry rules applies to existing documents.
+    DocumentsUpgrade 3
+        "documents are deleted at their old expiry time after a collection's expire_after_ms is removed or extended";
+    /// Migrations read a journal of all changes, track the origin of each row, and are verified before a switch.
+    VerifiedMigrations 3
+        "a switch to another cluster is not verified, and its migration can miss deletions and changes of expiry \
+         times";
+    /// Joining can be restricted to admitted names.
+    Admission 3 "every holder of a node certificate can join the cluster";
+    /// Individual certificates can be revoked.
+    Revocation 3 "a certificate can be invalidated only by replacing its certificate authority";
+    /// A role can have the right `backup`.
+    BackupRight 3 "taking a backup requires the permission to operate the cluster";
+    /// Requested backups, and changes of a node's continuous backup settings, are audited.
+    BackupAudit 3 "backups and changes of the backup settings are not audited";
+    /// Kafka producers can use transactions.
+    Transactions 3 "Kafka producers cannot use transactions";
+    /// All of Kafka's topic configs are accepted and validated, and an empty topic can change its cleanup policy.
+    TopicConfigs 3 "some of Kafka's topic configs are rejected, and an empty topic cannot be made compacted";
+    /// An entry can contain a Kafka batch that is larger than other entries may be.
+    LargeBatches 3 "a Kafka batch is limited to 3 MiB";
+    /// Empty groups do not count toward the group limit, groups can be larger, and a static member that restarts with
+    /// other topics causes a rebalance.
+    GroupLimits 3
+        "abandoned Kafka consumer groups count toward the limit of 2,000 groups, and a static member that restarts \
+         with other topics is not assigned them";
+    /// New tokens can be used with SCRAM-SHA-512.
+    ScramSha512 3 "tokens cannot be used with SCRAM-SHA-512";
+    /// A member can advertise several Kafka listeners.
+    KafkaListeners 3 "a node can advertise only one Kafka listener";
+    /// Closed segments of streams and topics can be moved to object storage.
+    TieredStorage 3 "all streams and topics must fit on each node's disk";
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The Kafka part of the client state that a takeover transfers: groups, their offsets in plain topics, and producers.
+//! The Kafka part of the client state that a takeover transfers: groups, their offsets in plain topics, producers,
+//! transactional ids and SCRAM-SHA-512 keys.
 //!
 //! The source sends these rows only if the target asks for the keys after [`CLIENT_STATE_PREFIX`], because a target
 //! below level 3 would reject them. The rows refer to topics by the source's ids.
@@ -8,10 +9,12 @@ use std::collections::BTreeMap;
 
 use crate::kafka::cleaning::Expiry;
 use crate::kafka::rows::Kind;
-use crate::kafka::{ApplyContext, Group, Topic, is_partition};
+use crate::kafka::{ApplyContext, Group, Source, Topic, Transaction, is_partition};
 use crate::log::codec::Codec;
 use crate::state::system::KAFKA_TABLE;
-use crate::{Catalog, ClientStateRow, Consumer, Index, Machine, StateError, StateRead, World, limits};
+use crate::{
+    Catalog, ClientStateRow, Consumer, Index, Machine, ScramSha512Keys, StateError, StateRead, TokenId, World, limits,
+};
 
 /// The first byte of the keys of these rows. The rest of a key is one of the kinds below.
 pub const CLIENT_STATE_PREFIX: u8 = 5;
@@ -20,11 +23,17 @@ pub const CLIENT_STATE_PREFIX: u8 = 5;
 const BEGIN: u8 = 0;
 /// The group's name follows.
 const GROUP: u8 = 1;
-/// The stream of a partition follows. The value has the offsets of all groups.
+/// The stream of a partition, a zero byte and a number follow. The value has the offsets of some groups.
 const OFFSETS: u8 = 2;
+/// A token's id follows.
+const SCRAM_KEYS: u8 = 3;
 /// The transferred rows have the same keys and values as in the state.
 const PRODUCER: u8 = Kind::Producer as u8;
 const BATCHES: u8 = Kind::Batches as u8;
+const TRANSACTION: u8 = Kind::Transaction as u8;
+
+/// The maximum number of offsets in one row.
+const ROW_OFFSETS_MAX: usize = 1000;
 
 impl Machine {
     /// Returns a size-limited page of the rows whose keys are after `CLIENT_STATE_PREFIX` and `after`, and whether more
@@ -53,13 +62,24 @@ impl Machine {
         }
         let mut is_complete = add(&[BEGIN], &Bytes::new)
             && (self.kafka.groups.iter()).all(|(name, group)| add(&named(GROUP, name), &|| group.to_bytes().into()))
-            && (offsets.iter()).all(|(stream, all)| add(&named(OFFSETS, stream), &|| all.to_bytes().into()));
-        let from = after.max([PRODUCER].as_slice());
-        if is_complete && from < [BATCHES + 1].as_slice() {
-            state.scan(KAFKA_TABLE, from, Some(&[BATCHES + 1]), false, &mut |key, row| {
-                is_complete = add(key, &|| row.document.clone());
-                is_complete
-            })?;
+            && offsets.iter().all(|(stream, all)| {
+                (0_u32..).zip(all.chunks(ROW_OFFSETS_MAX)).all(|(number, some)| {
+                    let key = [&named(OFFSETS, stream)[..], &[0], &number.to_be_bytes()].concat();
+                    add(&key, &|| some.to_vec().to_bytes().into())
+                })
+            })
+            && self.catalog.cluster.scram_sha512.iter().all(|(token, keys)| {
+                let key = [&[SCRAM_KEYS], &token.0.to_be_bytes()[..]].concat();
+                add(&key, &|| (*token, keys.clone()).to_bytes().into())
+            });
+        for (first, end) in [([PRODUCER], [BATCHES + 1]), ([TRANSACTION], [TRANSACTION + 1])] {
+            let from = after.max(first.as_slice());
+            if is_complete && from < end.as_slice() {
+                state.scan(KAFKA_TABLE, from, Some(&end), false, &mut |key, row| {
+                    is_complete = add(key, &|| row.document.clone());
+                    is_complete
+                })?;
+            }
         }
         Ok((rows, !is_complete))
     }
@@ -78,12 +98,16 @@ impl Machine {
         let mut entry = ApplyContext::new(self, index, world);
         let text = |bytes| std::str::from_utf8(bytes).ok();
         match key.split_first() {
-            Some((&BEGIN, _)) if returns => entry.delete_outdated_groups(&catalog),
+            Some((&BEGIN, _)) if returns => {
+                entry.drop_outdated_transactions(|name| copy_of(&catalog, name).is_some())?;
+                entry.delete_outdated_groups(&catalog)
+            }
             Some((&GROUP, name)) => match text(name).zip(Group::from_bytes(value).ok()) {
                 Some((name, group)) => entry.adopt_group(&catalog, name, group),
                 None => Ok(()),
             },
-            Some((&OFFSETS, stream)) => {
+            Some((&OFFSETS, rest)) => {
+                let stream = rest.split(|byte| *byte == 0).next().unwrap_or_default();
                 if let Some(stream) = text(stream).and_then(|stream| local_stream(&catalog, stream)) {
                     for (name, consumer) in Vec::<(String, Consumer)>::from_bytes(value).unwrap_or_default() {
                         entry.machine.consumers.put(&stream, &name, consumer);
@@ -91,6 +115,17 @@ impl Machine {
                 }
                 Ok(())
             }
+            Some((&SCRAM_KEYS, _)) => {
+                let keys = &mut entry.machine.catalog_mut().cluster.scram_sha512;
+                keys.extend(<(TokenId, ScramSha512Keys)>::from_bytes(value));
+                Ok(())
+            }
+            Some((&TRANSACTION, id)) => match text(id).zip(Transaction::from_bytes(value).ok()) {
+                Some((id, transaction)) => entry.adopt_transaction(id, transaction, |name| {
+                    copy_of(&catalog, name).is_some() || matches!(catalog.source(name), Some(Source::Stream { .. }))
+                }),
+                None => Ok(()),
+            },
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
             Some((&BATCHES, _)) => entry.adopt_batches(key, value, |name| copy_of(&catalog, name)),
             Some(_) | None => Ok(()),

@@ -8,9 +8,7 @@ use crate::kafka::Topic;
 use crate::kafka::compacted::stored;
 use crate::kafka::rows::Page;
 use crate::log::codec::Codec;
-use crate::migration::model::topics::{
-    Chunk, CopiedRecord, PartitionState, TopicPage, TopicPageRequest, TopicState, TopicSwitch,
-};
+use crate::migration::model::topics::{Chunk, PartitionState, TopicPage, TopicPageRequest, TopicState, TopicSwitch};
 use crate::{Catalog, Feature, Machine, Offset, Stage, StateError, StateRead, Subject, TimeMs, limits};
 
 /// The maximum number of records of compacted partitions in a page. Each of them costs about as much as a command.
@@ -145,14 +143,9 @@ pub(super) fn digest_of<'t>(topics: impl Iterator<Item = (&'t String, &'t TopicS
 }
 
 fn read_rows(rows: &dyn StateRead, stream: &str, offsets: Range<Offset>, limit: Page) -> Result<Chunk, StateError> {
-    let copied = |((offset, appended), record)| CopiedRecord {
-        offset,
-        appended,
-        record,
-    };
-    let records: Vec<CopiedRecord> = stored(rows, stream, offsets.start, limit)?.map(copied).collect();
+    let records = stored(rows, stream, offsets.start, limit)?;
     let after = records.last().map_or(offsets.end, |last| Offset(last.offset.0 + 1));
-    let has_more = after < offsets.end && stored(rows, stream, after, Page::ONE)?.next().is_some();
+    let has_more = after < offsets.end && !stored(rows, stream, after, Page::ONE)?.is_empty();
     let end = if has_more { after } else { offsets.end };
     Ok(Chunk::Rows { records, end })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::kafka::rows::Page;
-use crate::kafka::{ApplyContext, Topic, topic};
+use crate::kafka::{ApplyContext, Topic, TransactionRole, topic};
 use crate::migration::model::topics::{Chunk, TopicCopy, TopicUpdate};
 use crate::{Decision, Index, Machine, Offset, StateError, Stop, TimeMs, World, limits};
 
@@ -64,6 +64,10 @@ impl Machine {
                         .filter(|topic| partition < topic.partitions)
                     {
                         let (mut entry, stream) = (ApplyContext::new(self, index, world), topic.stream(partition));
+                        if entry.end_of(&stream) < start {
+                            // The source has trimmed records that were never copied, which may include markers.
+                            entry.forget_open(&stream)?;
+                        }
                         entry.append_chunk(&topic, &stream, chunk)?;
                         entry.clean_like_source(&stream, start, compacted_to, &mut budget)?;
                     }
@@ -111,7 +115,7 @@ impl Machine {
         before.configs.clear();
         let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
         let partitions = Some(partitions).filter(|count| before.partitions == 0 || *count != before.partitions);
-        let topic = topic::altered(catalog, before, partitions, &configs)?;
+        let topic = topic::altered(catalog, before, partitions, &configs, true)?;
         let catalog = self.catalog_mut();
         catalog.topics.insert(name.to_owned(), topic);
         catalog.topic_copies.topics.insert(name.to_owned(), copy);
@@ -122,9 +126,7 @@ impl Machine {
 impl ApplyContext<'_, '_> {
     fn append_chunk(&mut self, topic: &Topic, stream: &str, chunk: Option<Chunk>) -> Result<(), StateError> {
         match chunk {
-            Some(Chunk::Rows { records, end }) if topic.is_compacted() => {
-                self.append_copied(topic, stream, records, end)
-            }
+            Some(Chunk::Rows { records, end }) if topic.is_compacted() => self.append_rows(topic, stream, records, end),
             Some(Chunk::Batches {
                 from,
                 batches,
@@ -151,14 +153,17 @@ impl ApplyContext<'_, '_> {
             return Ok(());
         }
         for (count, batch) in batches {
-            self.append_batch(stream.to_owned(), count, batch);
+            let role = TransactionRole::of_batch(&batch);
+            self.append_batch(stream, count, batch, role)?;
         }
         let offsets = from..self.end_of(stream);
         self.copy_append_times(stream, offsets, append_times)
     }
 
-    fn end_of(&self, stream: &str) -> Offset {
-        self.machine.position.streams.get(stream).copied().unwrap_or_default()
+    pub(in crate::kafka) fn end_of(&self, stream: &str) -> Offset {
+        let compacted = || self.machine.kafka.extents.get(stream).map(|extent| extent.end);
+        let in_segments = self.machine.position.streams.get(stream).copied();
+        in_segments.or_else(compacted).unwrap_or_default()
     }
 
     /// Trims and compacts the records that have been copied. Later entries continue the work that exceeds `budget`.

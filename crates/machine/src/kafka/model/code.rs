@@ -3,63 +3,96 @@
 use crate::log::codec::{Codec, Error, Reader};
 
 /// An error code of Kafka's protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Code(pub u16);
 
-#[expect(missing_docs, reason = "the protocol's own names")]
-impl Code {
-    pub const NONE: Code = Code(0);
-    pub const OFFSET_OUT_OF_RANGE: Code = Code(1);
-    pub const CORRUPT_MESSAGE: Code = Code(2);
-    pub const UNKNOWN_TOPIC_OR_PARTITION: Code = Code(3);
-    pub const LEADER_NOT_AVAILABLE: Code = Code(5);
-    pub const NOT_LEADER_OR_FOLLOWER: Code = Code(6);
-    pub const REQUEST_TIMED_OUT: Code = Code(7);
-    pub const MESSAGE_TOO_LARGE: Code = Code(10);
-    pub const OFFSET_METADATA_TOO_LARGE: Code = Code(12);
-    pub const COORDINATOR_LOAD_IN_PROGRESS: Code = Code(14);
-    pub const COORDINATOR_NOT_AVAILABLE: Code = Code(15);
-    pub const NOT_COORDINATOR: Code = Code(16);
-    pub const INVALID_TOPIC_EXCEPTION: Code = Code(17);
-    pub const INVALID_REQUIRED_ACKS: Code = Code(21);
-    pub const ILLEGAL_GENERATION: Code = Code(22);
-    pub const INCONSISTENT_GROUP_PROTOCOL: Code = Code(23);
-    pub const INVALID_GROUP_ID: Code = Code(24);
-    pub const UNKNOWN_MEMBER_ID: Code = Code(25);
-    pub const INVALID_SESSION_TIMEOUT: Code = Code(26);
-    pub const REBALANCE_IN_PROGRESS: Code = Code(27);
-    pub const INVALID_COMMIT_OFFSET_SIZE: Code = Code(28);
-    pub const TOPIC_AUTHORIZATION_FAILED: Code = Code(29);
-    pub const GROUP_AUTHORIZATION_FAILED: Code = Code(30);
-    pub const CLUSTER_AUTHORIZATION_FAILED: Code = Code(31);
-    pub const INVALID_TIMESTAMP: Code = Code(32);
-    pub const UNSUPPORTED_SASL_MECHANISM: Code = Code(33);
-    pub const ILLEGAL_SASL_STATE: Code = Code(34);
-    pub const UNSUPPORTED_VERSION: Code = Code(35);
-    pub const TOPIC_ALREADY_EXISTS: Code = Code(36);
-    pub const INVALID_PARTITIONS: Code = Code(37);
-    pub const INVALID_CONFIG: Code = Code(40);
-    pub const NOT_CONTROLLER: Code = Code(41);
-    pub const INVALID_REQUEST: Code = Code(42);
-    pub const UNSUPPORTED_FOR_MESSAGE_FORMAT: Code = Code(43);
-    pub const POLICY_VIOLATION: Code = Code(44);
-    pub const OUT_OF_ORDER_SEQUENCE_NUMBER: Code = Code(45);
-    pub const INVALID_PRODUCER_EPOCH: Code = Code(47);
-    pub const INVALID_PRODUCER_ID_MAPPING: Code = Code(49);
-    pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: Code = Code(53);
-    pub const KAFKA_STORAGE_ERROR: Code = Code(56);
-    pub const SASL_AUTHENTICATION_FAILED: Code = Code(58);
-    pub const NON_EMPTY_GROUP: Code = Code(68);
-    pub const GROUP_ID_NOT_FOUND: Code = Code(69);
-    pub const FETCH_SESSION_ID_NOT_FOUND: Code = Code(70);
-    pub const INVALID_FETCH_SESSION_EPOCH: Code = Code(71);
-    pub const UNSUPPORTED_COMPRESSION_TYPE: Code = Code(76);
-    pub const MEMBER_ID_REQUIRED: Code = Code(79);
-    pub const GROUP_MAX_SIZE_REACHED: Code = Code(81);
-    pub const FENCED_INSTANCE_ID: Code = Code(82);
-    pub const GROUP_SUBSCRIBED_TO_TOPIC: Code = Code(86);
-    pub const INVALID_RECORD: Code = Code(87);
+macro_rules! codes {
+    ($($name:ident = $number:literal,)*) => {
+        #[expect(missing_docs, reason = "the protocol's own names")]
+        impl Code {
+            $(pub const $name: Code = Code($number);)*
+        }
 
+        impl Code {
+            /// Returns the protocol's name of the code, if Seachange uses that code.
+            #[must_use]
+            pub fn name(self) -> Option<&'static str> {
+                match self.0 {
+                    $($number => Some(stringify!($name)),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    NONE = 0,
+    OFFSET_OUT_OF_RANGE = 1,
+    CORRUPT_MESSAGE = 2,
+    UNKNOWN_TOPIC_OR_PARTITION = 3,
+    LEADER_NOT_AVAILABLE = 5,
+    NOT_LEADER_OR_FOLLOWER = 6,
+    REQUEST_TIMED_OUT = 7,
+    MESSAGE_TOO_LARGE = 10,
+    OFFSET_METADATA_TOO_LARGE = 12,
+    COORDINATOR_LOAD_IN_PROGRESS = 14,
+    COORDINATOR_NOT_AVAILABLE = 15,
+    NOT_COORDINATOR = 16,
+    INVALID_TOPIC_EXCEPTION = 17,
+    INVALID_REQUIRED_ACKS = 21,
+    ILLEGAL_GENERATION = 22,
+    INCONSISTENT_GROUP_PROTOCOL = 23,
+    INVALID_GROUP_ID = 24,
+    UNKNOWN_MEMBER_ID = 25,
+    INVALID_SESSION_TIMEOUT = 26,
+    REBALANCE_IN_PROGRESS = 27,
+    INVALID_COMMIT_OFFSET_SIZE = 28,
+    TOPIC_AUTHORIZATION_FAILED = 29,
+    GROUP_AUTHORIZATION_FAILED = 30,
+    CLUSTER_AUTHORIZATION_FAILED = 31,
+    INVALID_TIMESTAMP = 32,
+    UNSUPPORTED_SASL_MECHANISM = 33,
+    ILLEGAL_SASL_STATE = 34,
+    UNSUPPORTED_VERSION = 35,
+    TOPIC_ALREADY_EXISTS = 36,
+    INVALID_PARTITIONS = 37,
+    INVALID_CONFIG = 40,
+    NOT_CONTROLLER = 41,
+    INVALID_REQUEST = 42,
+    UNSUPPORTED_FOR_MESSAGE_FORMAT = 43,
+    POLICY_VIOLATION = 44,
+    OUT_OF_ORDER_SEQUENCE_NUMBER = 45,
+    INVALID_PRODUCER_EPOCH = 47,
+    INVALID_TXN_STATE = 48,
+    INVALID_PRODUCER_ID_MAPPING = 49,
+    INVALID_TRANSACTION_TIMEOUT = 50,
+    CONCURRENT_TRANSACTIONS = 51,
+    TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53,
+    OPERATION_NOT_ATTEMPTED = 55,
+    KAFKA_STORAGE_ERROR = 56,
+    SASL_AUTHENTICATION_FAILED = 58,
+    NON_EMPTY_GROUP = 68,
+    GROUP_ID_NOT_FOUND = 69,
+    FETCH_SESSION_ID_NOT_FOUND = 70,
+    INVALID_FETCH_SESSION_EPOCH = 71,
+    UNSUPPORTED_COMPRESSION_TYPE = 76,
+    MEMBER_ID_REQUIRED = 79,
+    GROUP_MAX_SIZE_REACHED = 81,
+    FENCED_INSTANCE_ID = 82,
+    GROUP_SUBSCRIBED_TO_TOPIC = 86,
+    INVALID_RECORD = 87,
+    UNSTABLE_OFFSET_COMMIT = 88,
+    PRODUCER_FENCED = 90,
+    UNKNOWN_TOPIC_ID = 100,
+    TRANSACTIONAL_ID_NOT_FOUND = 105,
+    FETCH_SESSION_TOPIC_ID_ERROR = 106,
+    MISMATCHED_ENDPOINT_TYPE = 114,
+    UNSUPPORTED_ENDPOINT_TYPE = 115,
+    INVALID_REGULAR_EXPRESSION = 128,
+}
+
+impl Code {
     /// Attaches a human-readable message, which some response types can carry.
     pub fn with_reason(self, reason: impl Into<String>) -> KafkaError {
         KafkaError {

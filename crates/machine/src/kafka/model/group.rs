@@ -102,6 +102,20 @@ impl Member {
             .find(|(name, _)| name == protocol)
             .map(|(_, bytes)| bytes)
     }
+
+    /// Returns the topics in a consumer's subscription, or `None` if it is malformed. The rest of a subscription, such as
+    /// the partitions that the consumer owns, changes with every restart.
+    fn topics(&self, protocol: &str) -> Option<BTreeSet<&[u8]>> {
+        let after_version = self.subscription(protocol)?.get(2..)?;
+        let (count, mut rest) = after_version.split_first_chunk()?;
+        let topics = (0..u32::from_be_bytes(*count)).map(|_| {
+            let (length, after) = rest.split_first_chunk()?;
+            let (topic, after) = after.split_at_checked(u16::from_be_bytes(*length).into())?;
+            rest = after;
+            Some(topic)
+        });
+        topics.collect()
+    }
 }
 
 /// The identity that a client presents as a group member.
@@ -163,6 +177,7 @@ impl Group {
         is_new: bool,
         protocol_type: String,
         mut member: Member,
+        compares_topics: bool,
     ) -> Result<(), Code> {
         if !is_new {
             self.member(&id, &member.instance)?;
@@ -175,7 +190,11 @@ impl Group {
         }
         let changes_nothing = before.as_ref().is_some_and(|before| match self.phase {
             // A static member was restarted.
-            Phase::Stable if id != id_before => member.subscription(&self.protocol).is_some(),
+            Phase::Stable if id != id_before => {
+                let is_consumer = compares_topics && protocol_type == "consumer";
+                member.subscription(&self.protocol).is_some()
+                    && (!is_consumer || before.topics(&self.protocol) == member.topics(&self.protocol))
+            }
             // The leader rejoins to trigger a reassignment. Any other member rejoins because it lost a response.
             Phase::Stable => before.protocols == member.protocols && id != self.leader,
             Phase::Assigning => before.protocols == member.protocols && id == id_before,

@@ -1,11 +1,13 @@
 //! The requests of Kafka clients, as they are stored in the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::brokers::Listeners;
 use super::group::{Identity, Member};
-use crate::{Caller, Offset, TimeMs, record, variants};
+use super::transaction::TransactionStep;
+use crate::{Caller, Feature, NodeId, Offset, TimeMs, record, variants};
 
 /// An operation and its caller. One entry contains the requests of many clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,12 +31,53 @@ pub enum Operation {
         group: String,
         step: GroupStep,
     },
+    /// Performs a step of a transactional producer.
+    Transaction {
+        /// The transactional id.
+        id: String,
+        step: TransactionStep,
+    },
+    /// Replaces the set of members that do not respond. Only the leader submits this.
+    SetOffline { nodes: BTreeSet<NodeId> },
+    /// Replaces a member's additional listeners. Only that member submits this.
+    Advertise { node: NodeId, listeners: Listeners },
 }
 variants!(Operation {
     1 NewProducer {},
     2 Produce { produce },
     3 Group { group, step },
+    4 Transaction { id, step },
+    5 SetOffline { nodes },
+    6 Advertise { node, listeners },
 });
+
+impl Operation {
+    /// Returns the feature that the operation requires in addition to [`Feature::Topics`].
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        match self {
+            Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => None,
+            Operation::Transaction { .. } => Some(Feature::Transactions),
+            Operation::SetOffline { .. } | Operation::Advertise { .. } => Some(Feature::KafkaListeners),
+        }
+    }
+
+    /// Returns the batch that the operation appends, if any.
+    #[must_use]
+    pub fn batch(&self) -> Option<&Produce> {
+        match self {
+            Operation::Produce { produce }
+            | Operation::Transaction {
+                step: TransactionStep::Produce { produce, .. },
+                ..
+            } => Some(produce),
+            Operation::NewProducer
+            | Operation::Group { .. }
+            | Operation::Transaction { .. }
+            | Operation::SetOffline { .. }
+            | Operation::Advertise { .. } => None,
+        }
+    }
+}
 
 /// One batch for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,8 +234,11 @@ pub enum Cleaning {
     },
     /// Removes the producers, groups, tombstones and deleted partitions that have expired.
     Expire,
+    /// Aborts the transactions that have timed out.
+    AbortTransactions,
 }
 variants!(Cleaning {
     1 Compact { stream, before },
     2 Expire {},
+    3 AbortTransactions {},
 });

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::brokers::Brokers;
 use super::group::Group;
+use super::time_index::TimeIndex;
+use super::transaction::{PartitionTransactions, Transaction};
 use crate::{Index, Offset, TimeMs, record};
 
 /// The precision of the upper bounds. A bound exceeds the true append time by at most the record's age divided by this
@@ -120,5 +123,22 @@ pub struct State {
     pub append_times: Arc<BTreeMap<String, Arc<AppendTimes>>>,
     /// The digests of the compacted partitions, by stream.
     pub(crate) digests: Arc<BTreeMap<String, PartitionDigest>>,
+    /// The time indexes of the compacted partitions, by stream. Each covers the same records as the digest.
+    pub(crate) time_indexes: Arc<BTreeMap<Arc<str>, Arc<TimeIndex>>>,
+    /// The open transactions, by transactional id.
+    pub open_transactions: Arc<BTreeMap<Arc<str>, Arc<Transaction>>>,
+    /// The partitions that have open or aborted transactions, by stream.
+    pub partition_transactions: Arc<BTreeMap<Arc<str>, Arc<PartitionTransactions>>>,
+    pub brokers: Arc<Brokers>,
     pub(crate) expiry_next: Option<TimeMs>,
+}
+
+impl State {
+    /// Returns an offset before which all records of a compacted partition are older than `time`.
+    #[must_use]
+    pub fn near(&self, stream: &str, time: TimeMs) -> Offset {
+        self.time_indexes
+            .get(stream)
+            .map_or(Offset(0), |index| index.near(time))
+    }
 }

@@ -11,6 +11,7 @@ use crate::migration::model::journal::ControlJournal;
 use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
+use crate::tiering::model as tiering;
 use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeAdmission, ChangeRevocation, ChangeSetting, ControlConversion,
     ControlMigration, ConvertRows, DropIndex, DropModule, Feature, FillIndex, FillTable, HandOver, ImportEvents,
@@ -230,6 +231,10 @@ kinds! {
     64 RequestBackup(body: RequestBackup) [Since(Feature::BackupAudit)];
     /// Reports a node's continuous backup settings.
     65 ReportBackupConfiguration(body: ReportBackupConfiguration) [AnyNode, MayUseReserve, Since(Feature::BackupAudit)];
+    /// Records the progress of a segment's upload to object storage, or of its deletion there.
+    66 StepTiering(body: tiering::Step) [MayUseReserve, Since(Feature::TieredStorage)];
+    /// Reports whether a node can read the offloaded segments.
+    67 ReportTiering(body: tiering::Report) [AnyNode, MayUseReserve, Since(Feature::TieredStorage)];
 }
 
 impl Body {
@@ -290,6 +295,18 @@ impl Body {
         }
         if matches!(self.bare(), Body::ChangeAccess(request) if request.mentions(Right::Backup)) {
             return Some(Feature::BackupRight);
+        }
+        if matches!(self.bare(), Body::ChangeSetting(request) if request.setting.is_for_tiering()) {
+            return Some(Feature::TieredStorage);
+        }
+        let newer = match self.bare() {
+            Body::Kafka(requests) => requests.iter().find_map(|request| request.operation.needs()),
+            Body::CleanTopics(operation::Cleaning::AbortTransactions) => Some(Feature::Transactions),
+            Body::ChangeAccess(ChangeAccess::AddTokenWithSha512 { .. }) => Some(Feature::ScramSha512),
+            _ => None,
+        };
+        if newer.is_some() {
+            return newer;
         }
         // The feature of an attributed entry's body is never older than that of the attribution.
         let mut flags = self.bare().flags().iter().chain(self.flags());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::kafka::Record;
+use crate::kafka::{Record, TransactionRole};
 use crate::{ChangeId, ClusterId, Index, Offset, PlanMigration, TimeMs, record, variants};
 
 /// The value of [`PlanMigration::application`] in a topic migration. It is not a valid name for an application.
@@ -201,11 +201,13 @@ pub struct CopiedRecord {
     /// The log time at which the topic's serving cluster appended the record.
     pub appended: TimeMs,
     pub record: Record,
+    pub role: TransactionRole,
 }
 record!(CopiedRecord {
     offset,
     appended,
-    record
+    record,
+    role
 });
 
 /// An entry that plans or advances a topic migration.

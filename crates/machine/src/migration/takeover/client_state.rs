@@ -249,15 +249,16 @@ impl Machine {
         }
     }
 
-    /// Imports a consumer. A consumer that cannot be decoded or would exceed the consumer limit is dropped, and loses
-    /// its position.
+    /// Imports a consumer. A consumer that cannot be decoded is dropped, and loses its position. Below level 3, so is
+    /// one that would exceed the consumer limit.
     fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
         let names = consumer_names(names);
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
             return;
         };
         let is_known = self.consumers().get(stream, name).is_some();
-        if !is_known && self.consumers().count() >= limits::CONSUMERS_MAX {
+        let is_limited = !self.catalog.has(Feature::GroupLimits);
+        if is_limited && !is_known && self.consumers().count() >= limits::CONSUMERS_MAX {
             return;
         }
         self.consumers.put(stream, name, consumer);

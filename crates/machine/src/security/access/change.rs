@@ -1,5 +1,7 @@
 //! Changes to roles, role assignments and tokens.
 
+use std::collections::BTreeSet;
+
 use crate::log::codec::Codec;
 use crate::manifest::is_name;
 use crate::security::model::change::{Rejection, check_principal};
@@ -24,6 +26,10 @@ pub(crate) fn change(
     let mut after = before.clone();
     let revoked = match &request {
         ChangeAccess::RevokeToken { token } => Some(*token),
+        _ => None,
+    };
+    let sha512_keys = match &request {
+        ChangeAccess::AddTokenWithSha512 { hash, scram_sha512, .. } => Some((TokenId::of(hash), scram_sha512.clone())),
         _ => None,
     };
     let is_started = before.has_administrator();
@@ -58,6 +64,9 @@ pub(crate) fn change(
         );
         return refused("access_invalid", message);
     }
+    let keys = &mut catalog.cluster.scram_sha512;
+    keys.extend(sha512_keys);
+    keys.retain(|token, _| after.tokens.contains_key(token));
     catalog.cluster.access = after;
     Decision::Done { index }
 }
@@ -106,19 +115,16 @@ impl Access {
                 expires,
                 roles,
                 scram,
+            }
+            | ChangeAccess::AddTokenWithSha512 {
+                principal,
+                hash,
+                expires,
+                roles,
+                scram,
+                ..
             } => {
-                if principal == ANONYMOUS {
-                    let message = format!(
-                        "{ANONYMOUS} represents clients without credentials, and cannot have a token: choose another \
-                         principal"
-                    );
-                    return Err(("access_invalid", message));
-                }
-                check_principal(&principal)?;
-                for role in roles {
-                    let name = principal.clone();
-                    self.assign(Holder::Principal { name }, role)?;
-                }
+                self.prepare_token_holder(&principal, roles)?;
                 let made = time;
                 let token = Token {
                     principal,
@@ -144,6 +150,22 @@ impl Access {
             }
             // `recover` handles this request.
             ChangeAccess::Recover => {}
+        }
+        Ok(())
+    }
+
+    /// Validates the principal of a new token, and assigns roles to it.
+    fn prepare_token_holder(&mut self, principal: &str, roles: BTreeSet<String>) -> Result<(), Rejection> {
+        if principal == ANONYMOUS {
+            let message = format!(
+                "{ANONYMOUS} represents clients without credentials, and cannot have a token: choose another principal"
+            );
+            return Err(("access_invalid", message));
+        }
+        check_principal(principal)?;
+        for role in roles {
+            let name = principal.to_owned();
+            self.assign(Holder::Principal { name }, role)?;
         }
         Ok(())
     }

@@ -105,6 +105,9 @@ impl ChangeAccess {
             ChangeAccess::Take { from, role } => format!("take {role} from {from}"),
             ChangeAccess::AddToken {
                 principal, hash, roles, ..
+            }
+            | ChangeAccess::AddTokenWithSha512 {
+                principal, hash, roles, ..
             } => {
                 let roles: String = roles
                     .iter()

@@ -151,6 +151,14 @@ pub struct ScramKeys {
 }
 record!(ScramKeys { stored, server });
 
+/// The keys like [`ScramKeys`] for SCRAM-SHA-512. Each has 64 bytes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScramSha512Keys {
+    pub stored: bytes::Bytes,
+    pub server: bytes::Bytes,
+}
+record!(ScramSha512Keys { stored, server });
+
 /// A principal or group to which roles are assigned.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
@@ -275,12 +283,23 @@ impl Access {
                 Verdict::Owner
             };
         }
+        self.find_grant(caller, |grant| grant.covers(action))
+    }
+
+    /// Returns whether one of the caller's roles has the grant `see`, which every other grant only implies.
+    pub(crate) fn has_explicit_see(&self, caller: Option<&Caller>) -> bool {
+        let anonymous = Caller::named(ANONYMOUS);
+        let found = self.find_grant(caller.unwrap_or(&anonymous), |grant| grant.right == Right::See);
+        found.is_allowed()
+    }
+
+    fn find_grant(&self, caller: &Caller, is_wanted: impl Fn(&Grant) -> bool) -> Verdict<'_> {
         let name = caller.name.clone();
         let groups = caller.groups.iter().cloned();
         let holders = std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }));
         for to in holders {
             for role in self.assignments.get(&to).into_iter().flatten() {
-                if let Some(grant) = self.grants(role).find(|grant| grant.covers(action)) {
+                if let Some(grant) = self.grants(role).find(|grant| is_wanted(grant)) {
                     return Verdict::Granted { to, role, grant };
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Digest, Grant, Holder, OWNER, Right, ScramKeys, TimeMs, TokenId, limits};
+use crate::{Digest, Grant, Holder, OWNER, Right, ScramKeys, ScramSha512Keys, TimeMs, TokenId, limits};
 
 /// A change to the access control state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +49,15 @@ pub enum ChangeAccess {
     Allow { to: Holder, grant: Grant },
     /// Removes one grant from the holder's own role.
     Disallow { to: Holder, grant: Grant },
+    /// Like [`ChangeAccess::AddToken`], but the token can also be used with SCRAM-SHA-512.
+    AddTokenWithSha512 {
+        principal: String,
+        hash: Digest,
+        expires: Option<TimeMs>,
+        roles: BTreeSet<String>,
+        scram: ScramKeys,
+        scram_sha512: ScramSha512Keys,
+    },
 }
 crate::variants!(ChangeAccess {
     1 SetRole { role, grants },
@@ -61,6 +70,7 @@ crate::variants!(ChangeAccess {
     8 Recover {},
     9 Allow { to, grant },
     10 Disallow { to, grant },
+    11 AddTokenWithSha512 { principal, hash, expires, roles, scram, scram_sha512 },
 });
 
 impl ChangeAccess {
@@ -73,6 +83,7 @@ impl ChangeAccess {
             | ChangeAccess::Give { .. }
             | ChangeAccess::Take { .. }
             | ChangeAccess::AddToken { .. }
+            | ChangeAccess::AddTokenWithSha512 { .. }
             | ChangeAccess::RevokeToken { .. }
             | ChangeAccess::Require { .. }
             | ChangeAccess::Recover => false,

@@ -101,6 +101,7 @@ const PARTS: &[Part] = &[
     field!(cluster.admission),
     field!(cluster.certificates),
     field!(cluster.backup_configurations),
+    field!(cluster.scram_sha512),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

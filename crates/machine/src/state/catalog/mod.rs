@@ -120,6 +120,8 @@ pub struct ClusterCatalog {
     pub certificates: Section<Certificates>,
     /// The description of each node's continuous backup settings. Nodes on which it is disabled are omitted.
     pub backup_configurations: BTreeMap<NodeId, String>,
+    /// The SCRAM-SHA-512 keys of the tokens that were created at level 3 or later.
+    pub scram_sha512: Section<BTreeMap<crate::TokenId, crate::ScramSha512Keys>>,
 }
 
 /// An application that is installed, or whose installation was planned.

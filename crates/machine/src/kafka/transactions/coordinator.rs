@@ -1,0 +1,300 @@
+//! Applies the operations of transactional producers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus, TransactionStep};
+use crate::kafka::{ApplyContext, Code, Committed, Identity, KafkaError, OperationError, Produce, Source, name_of};
+use crate::log::codec::Codec;
+use crate::{Action, Caller, Right, StateError, limits};
+
+/// The transactional id of an operation, with its caller and its position in the entry.
+#[derive(Clone, Copy)]
+struct Context<'a> {
+    id: &'a str,
+    caller: Option<&'a Caller>,
+    position: usize,
+}
+
+impl ApplyContext<'_, '_> {
+    pub(in crate::kafka) fn step_transaction(
+        &mut self,
+        position: usize,
+        caller: Option<&Caller>,
+        id: &str,
+        step: TransactionStep,
+    ) -> Result<u64, OperationError> {
+        if id.is_empty() || id.len() > limits::TRANSACTIONAL_ID_BYTES_MAX {
+            let max = limits::TRANSACTIONAL_ID_BYTES_MAX;
+            let reason = format!("a transactional id must have 1 to {max} bytes");
+            return Err(Code::INVALID_REQUEST.with_reason(reason).into());
+        }
+        let denied = Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        self.require(caller, &Action::to(Right::Produce), denied)?;
+        let context = Context { id, caller, position };
+        match step {
+            TransactionStep::Init { timeout_ms, current } => self.init_producer(context, timeout_ms, current),
+            TransactionStep::AddPartitions { by, partitions } => self.add_partitions(context, by, partitions),
+            TransactionStep::AddGroup { by, group } => {
+                self.require_group(caller, &group)?;
+                let mut transaction = self.opened(self.current(context, by)?)?;
+                transaction.offsets.entry(group).or_default();
+                self.save_with_offsets(id, transaction)
+            }
+            TransactionStep::Produce { produce, adds } => self.produce_in(context, produce, adds),
+            TransactionStep::CommitOffsets {
+                by,
+                group,
+                member,
+                offsets,
+                adds,
+            } => {
+                let transaction = self.current(context, by).map_err(as_invalid_epoch)?;
+                let is_added =
+                    transaction.status == TransactionStatus::Open && transaction.offsets.contains_key(&group);
+                if !is_added && !adds {
+                    return Err(Code::INVALID_TXN_STATE.into());
+                }
+                self.stage_offsets(context, self.opened(transaction)?, group, member.as_ref(), offsets)
+            }
+            TransactionStep::End {
+                by,
+                commits,
+                raises_epoch,
+            } => self.end_transaction(context, by, commits, raises_epoch),
+        }
+    }
+
+    fn init_producer(
+        &mut self,
+        context: Context<'_>,
+        timeout_ms: u32,
+        current: Option<ProducerEpoch>,
+    ) -> Result<u64, OperationError> {
+        if !(1..=limits::TRANSACTION_MS_MAX).contains(&timeout_ms) {
+            return Err(Code::INVALID_TRANSACTION_TIMEOUT.into());
+        }
+        let (producer, partitions) = match self.transaction(context.id)? {
+            None => (self.new_transactional_producer(context.position)?, BTreeMap::new()),
+            Some(mut known) => {
+                self.require_takeover(context.caller, &known)?;
+                match current {
+                    // The response to this request was lost, or the transaction has timed out.
+                    Some(_) if current == known.previous => return Ok(known.producer.to_result()),
+                    Some(current) if current != known.producer => return Err(Code::PRODUCER_FENCED.into()),
+                    Some(_) | None => {}
+                }
+                self.complete(&mut known, false)?;
+                (self.next_epoch(known.producer, context.position)?, known.partitions)
+            }
+        };
+        self.register_producer(producer.id, name_of(context.caller))?;
+        let transaction = Transaction {
+            principal: name_of(context.caller).to_owned(),
+            producer,
+            previous: current,
+            timeout_ms,
+            status: TransactionStatus::Empty,
+            since: self.machine.time(),
+            partitions,
+            offsets: BTreeMap::new(),
+        };
+        self.save_transaction(context.id, transaction)?;
+        Ok(producer.to_result())
+    }
+
+    /// Checks that the caller may fence the current producer: it is the same principal, or it may write wherever that
+    /// producer's latest transaction wrote.
+    fn require_takeover(&self, caller: Option<&Caller>, known: &Transaction) -> Result<(), KafkaError> {
+        let denied = Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        let mut topics = known.partitions.keys().filter(|_| known.principal != name_of(caller));
+        topics.try_for_each(|topic| self.require(caller, &Action::with(Right::Produce, topic), denied))
+    }
+
+    fn add_partitions(
+        &mut self,
+        context: Context<'_>,
+        by: ProducerEpoch,
+        partitions: BTreeMap<String, BTreeSet<u32>>,
+    ) -> Result<u64, OperationError> {
+        let mut transaction = self.opened(self.current(context, by)?)?;
+        for (name, numbers) in partitions {
+            // Produce rejects the batch for any other kind of topic, and its response can give the reason.
+            let Some(topic) = self.machine.catalog.topics.get(&name) else {
+                continue;
+            };
+            let permission = Action::with(Right::Produce, &name);
+            self.require(context.caller, &permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
+            let numbers = numbers.into_iter().filter(|number| *number < topic.partitions);
+            transaction.partitions.entry(name).or_default().extend(numbers);
+        }
+        self.save_transaction(context.id, transaction)?;
+        Ok(0)
+    }
+
+    fn produce_in(&mut self, context: Context<'_>, produce: Produce, adds: bool) -> Result<u64, OperationError> {
+        let sequenced = produce.sequenced.ok_or(Code::INVALID_RECORD)?;
+        let by = ProducerEpoch {
+            id: sequenced.producer,
+            epoch: sequenced.epoch,
+        };
+        if let Some(Source::Commands { .. }) = self.machine.catalog.source(&produce.topic) {
+            let reason = "commands cannot be sent in a transaction, because they run when they arrive and an abort \
+                 could not undo them: send them with a producer that has no transactional.id";
+            return Err(Code::INVALID_RECORD.with_reason(reason).into());
+        }
+        let has_partition = |open: &Transaction| {
+            let numbers = open.partitions.get(&produce.topic);
+            numbers.is_some_and(|numbers| numbers.contains(&produce.partition))
+        };
+        let open = self.machine.kafka.open_transactions.get(context.id);
+        if open.is_some_and(|open| open.producer == by && has_partition(open)) {
+            return self.produce(context.caller, produce, true);
+        }
+        let transaction = self.current(context, by).map_err(as_invalid_epoch)?;
+        if !adds {
+            let reason = "the partition has not been added to an open transaction";
+            return Err(Code::INVALID_TXN_STATE.with_reason(reason).into());
+        }
+        let mut transaction = self.opened(transaction)?;
+        let numbers = transaction.partitions.entry(produce.topic.clone()).or_default();
+        numbers.insert(produce.partition);
+        let base = self.produce(context.caller, produce, true)?;
+        self.save_transaction(context.id, transaction)?;
+        Ok(base)
+    }
+
+    fn stage_offsets(
+        &mut self,
+        context: Context<'_>,
+        mut transaction: Transaction,
+        group: String,
+        member: Option<&Identity>,
+        offsets: Vec<Committed>,
+    ) -> Result<u64, OperationError> {
+        let staged = transaction.offsets.remove(&group).unwrap_or_default().into_iter();
+        let keyed = |committed: Committed| ((committed.topic.clone(), committed.partition), committed);
+        let merged: BTreeMap<_, _> = staged.chain(offsets).map(keyed).collect();
+        let merged: Vec<Committed> = merged.into_values().collect();
+        self.check_staged_offsets(context.caller, &group, member, &merged)?;
+        transaction.offsets.insert(group, merged);
+        self.save_with_offsets(context.id, transaction)
+    }
+
+    fn save_with_offsets(&mut self, id: &str, transaction: Transaction) -> Result<u64, OperationError> {
+        if transaction.offsets.to_bytes().len() > limits::TRANSACTION_OFFSETS_BYTES_MAX {
+            return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
+        }
+        self.save_transaction(id, transaction)?;
+        Ok(0)
+    }
+
+    fn end_transaction(
+        &mut self,
+        context: Context<'_>,
+        by: ProducerEpoch,
+        commits: bool,
+        raises_epoch: bool,
+    ) -> Result<u64, OperationError> {
+        use TransactionStatus::{Aborted, Committed, Empty, Open};
+        let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
+        if raises_epoch && known.previous == Some(by) && known.principal == name_of(context.caller) {
+            // The response to this request was lost, or the transaction has timed out.
+            return match (known.status, commits) {
+                (Committed, true) | (Aborted, false) => Ok(known.producer.to_result()),
+                (Committed, false) => Err(Code::INVALID_TXN_STATE.into()),
+                (Empty | Open | Aborted, _) => Err(Code::PRODUCER_FENCED.into()),
+            };
+        }
+        let mut transaction = self.current(context, by)?;
+        match (transaction.status, commits) {
+            (Open, true) if transaction.is_expired(self.machine.time()) => return Err(Code::PRODUCER_FENCED.into()),
+            (Open, _) => self.complete(&mut transaction, commits)?,
+            // The producer cannot know whether a batch that it has sent has begun a transaction.
+            (Empty | Committed | Aborted, false) if raises_epoch => {
+                (transaction.status, transaction.since) = (Aborted, self.machine.time());
+            }
+            (Committed, true) | (Aborted, false) if !raises_epoch => return Ok(by.to_result()),
+            (Empty | Committed | Aborted, _) => return Err(Code::INVALID_TXN_STATE.into()),
+        }
+        transaction.previous = raises_epoch.then_some(by);
+        if raises_epoch {
+            transaction.producer = self.next_epoch(by, context.position)?;
+            self.register_producer(transaction.producer.id, &transaction.principal)?;
+        }
+        let result = transaction.producer.to_result();
+        self.save_transaction(context.id, transaction)?;
+        Ok(result)
+    }
+
+    /// Appends the markers of an open transaction, and applies its offsets if it commits. The caller saves it.
+    pub(super) fn complete(&mut self, transaction: &mut Transaction, commits: bool) -> Result<(), StateError> {
+        if transaction.status != TransactionStatus::Open {
+            return Ok(());
+        }
+        let catalog = self.machine.catalog.clone();
+        for (name, numbers) in &transaction.partitions {
+            let Some(topic) = catalog.topics.get(name) else {
+                continue;
+            };
+            for number in numbers {
+                self.append_marker(topic, &topic.stream(*number), transaction.producer, commits)?;
+            }
+        }
+        let offsets = std::mem::take(&mut transaction.offsets);
+        transaction.since = self.machine.time();
+        transaction.status = TransactionStatus::Aborted;
+        if commits {
+            transaction.status = TransactionStatus::Committed;
+            for (group, offsets) in offsets {
+                self.commit_staged_offsets(&group, offsets)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the state of the transactional id, if `by` is its current producer.
+    fn current(&self, context: Context<'_>, by: ProducerEpoch) -> Result<Transaction, OperationError> {
+        let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
+        if known.producer != by {
+            let reason = "a newer producer has the same transactional id, or the transaction has timed out";
+            return Err(Code::PRODUCER_FENCED.with_reason(reason).into());
+        }
+        if known.principal != name_of(context.caller) {
+            let reason = "the producer belongs to another principal";
+            return Err(Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.with_reason(reason).into());
+        }
+        Ok(known)
+    }
+
+    /// Begins a transaction, unless one is open. The caller saves it.
+    fn opened(&self, mut transaction: Transaction) -> Result<Transaction, KafkaError> {
+        if transaction.status != TransactionStatus::Open {
+            let max = limits::TRANSACTIONS_OPEN_MAX;
+            if self.machine.kafka.open_transactions.len() >= max {
+                let reason = format!("the cluster has reached the limit of {max} open transactions");
+                return Err(Code::CONCURRENT_TRANSACTIONS.with_reason(reason));
+            }
+            (transaction.status, transaction.since) = (TransactionStatus::Open, self.machine.time());
+            transaction.partitions.clear();
+        }
+        Ok(transaction)
+    }
+
+    pub(super) fn next_epoch(&self, producer: ProducerEpoch, position: usize) -> Result<ProducerEpoch, StateError> {
+        if producer.epoch < ProducerEpoch::EPOCH_MAX {
+            let epoch = producer.epoch + 1;
+            return Ok(ProducerEpoch { epoch, ..producer });
+        }
+        self.new_transactional_producer(position)
+    }
+}
+
+/// Replaces `PRODUCER_FENCED`, which only the transaction coordinator's responses may contain.
+fn as_invalid_epoch(mut error: OperationError) -> OperationError {
+    if let OperationError::Refused(refusal) = &mut error
+        && refusal.code == Code::PRODUCER_FENCED
+    {
+        refusal.code = Code::INVALID_PRODUCER_EPOCH;
+    }
+    error
+}

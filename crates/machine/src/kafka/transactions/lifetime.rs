@@ -1,0 +1,170 @@
+//! The storage of transactional ids, their timeouts and expiry, and their transfer in a takeover.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::kafka::cleaning::Expiry;
+use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus};
+use crate::kafka::rows::{Kind, Page, scan};
+use crate::kafka::{ApplyContext, State, Topic};
+use crate::{Catalog, StateError, StateRead, TimeMs, limits};
+
+/// The maximum number of transactions that one entry aborts.
+const ABORTS_MAX: usize = 100;
+
+/// Returns at most `count` transactional ids from `from` on, in order, with their state.
+///
+/// # Errors
+/// Fails if the state cannot be read.
+pub fn transactions(rows: &dyn StateRead, from: &str, count: usize) -> Result<Vec<(String, Transaction)>, StateError> {
+    let page = Page {
+        rows: count,
+        ..Page::STEP
+    };
+    let found = scan(rows, &Kind::Transaction.key(&[]), from.as_bytes(), page)?.into_iter();
+    let named = found.map(|(id, state)| (String::from_utf8_lossy(&id).into_owned(), state));
+    Ok(named.collect())
+}
+
+impl State {
+    /// Returns whether the leader has to abort a transaction.
+    pub(in crate::kafka) fn has_abort_due(&self, catalog: &Catalog, now: TimeMs) -> bool {
+        let has_expired = self.open_transactions.values().any(|open| open.is_expired(now));
+        catalog.serves() && (has_expired || !self.orphans(catalog).is_empty())
+    }
+
+    /// Returns transactions that are open in a partition but have no transactional id here, so that no producer can end
+    /// them. They remain in a copied topic when its migration ends without a takeover.
+    fn orphans<'c>(&self, catalog: &'c Catalog) -> Vec<(&'c Topic, String, u64)> {
+        if catalog.topic_copies.topics.is_empty() {
+            return Vec::new();
+        }
+        let known: BTreeSet<u64> = self.open_transactions.values().map(|open| open.producer.id).collect();
+        let orphans = self
+            .open_in_partitions()
+            .filter(|(_, producer)| !known.contains(producer));
+        let found = orphans.filter_map(|(stream, producer)| {
+            let (topic, _) = catalog.partition_of(stream)?;
+            (!catalog.is_topic_frozen(&topic.name)).then(|| (topic, stream.to_owned(), producer))
+        });
+        found.take(ABORTS_MAX).collect()
+    }
+
+    fn open_in_partitions(&self) -> impl Iterator<Item = (&str, u64)> {
+        let partitions = self.partition_transactions.iter();
+        partitions.flat_map(|(stream, partition)| partition.open.keys().map(|producer| (&**stream, *producer)))
+    }
+}
+
+impl ApplyContext<'_, '_> {
+    pub(super) fn transaction(&self, id: &str) -> Result<Option<Transaction>, StateError> {
+        self.get(&Kind::Transaction.key(&[id.as_bytes()]))
+    }
+
+    pub(super) fn save_transaction(&mut self, id: &str, transaction: Transaction) -> Result<(), StateError> {
+        let was_open = self.machine.kafka.open_transactions.contains_key(id);
+        if !was_open && self.transaction(id)?.is_none() {
+            let expiry = Expiry::Transaction { id: id.to_owned() };
+            self.expire_in(limits::TRANSACTIONAL_ID_IDLE_MS_MAX, &expiry)?;
+        }
+        self.put(&Kind::Transaction.key(&[id.as_bytes()]), &transaction)?;
+        // The index of open transactions spares a starting node the scan of all ids.
+        let index_key = Kind::OpenTransaction.key(&[id.as_bytes()]);
+        if transaction.status == TransactionStatus::Open {
+            Arc::make_mut(&mut self.machine.kafka.open_transactions).insert(id.into(), Arc::new(transaction));
+            return if was_open { Ok(()) } else { self.put(&index_key, &true) };
+        }
+        if was_open {
+            Arc::make_mut(&mut self.machine.kafka.open_transactions).remove(id);
+            self.delete(&index_key)?;
+        }
+        Ok(())
+    }
+
+    /// Aborts a batch of the transactions that have timed out, and fences their producers.
+    pub(in crate::kafka) fn abort_due(&mut self) -> Result<(), StateError> {
+        let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
+        if !catalog.serves() {
+            return Ok(());
+        }
+        let open = self.machine.kafka.open_transactions.clone();
+        let expired = open.iter().filter(|(_, open)| open.is_expired(now));
+        for (position, (id, transaction)) in expired.take(ABORTS_MAX).enumerate() {
+            let mut transaction = Transaction::clone(transaction);
+            self.complete(&mut transaction, false)?;
+            transaction.previous = Some(transaction.producer);
+            transaction.producer = self.next_epoch(transaction.producer, position)?;
+            self.register_producer(transaction.producer.id, &transaction.principal)?;
+            self.save_transaction(id, transaction)?;
+        }
+        for (topic, stream, id) in self.machine.kafka.orphans(&catalog) {
+            self.append_marker(topic, &stream, ProducerEpoch { id, epoch: 0 }, false)?;
+        }
+        Ok(())
+    }
+
+    /// Drops the offsets that open transactions have in a deleted topic, so that they do not apply to a new topic of the
+    /// same name.
+    pub(in crate::kafka) fn drop_staged_offsets(&mut self, topic: &str) -> Result<(), StateError> {
+        for (id, open) in self.machine.kafka.open_transactions.clone().iter() {
+            if open.offsets.values().flatten().any(|staged| staged.topic == topic) {
+                let mut transaction = Transaction::clone(open);
+                for offsets in transaction.offsets.values_mut() {
+                    offsets.retain(|staged| staged.topic != topic);
+                }
+                self.save_transaction(id, transaction)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::kafka) fn expire_transactional_id(&mut self, id: String) -> Result<(), StateError> {
+        let Some(transaction) = self.transaction(&id)? else {
+            return Ok(());
+        };
+        let left = match transaction.status {
+            TransactionStatus::Open => Expiry::RECHECK_MS,
+            TransactionStatus::Empty | TransactionStatus::Committed | TransactionStatus::Aborted => {
+                self.left_ms(transaction.since, limits::TRANSACTIONAL_ID_IDLE_MS_MAX)
+            }
+        };
+        match left {
+            0 => self.delete(&Kind::Transaction.key(&[id.as_bytes()])),
+            left => self.expire_in(left, &Expiry::Transaction { id }).map(drop),
+        }
+    }
+
+    /// Stores a transactional id of the cluster that hands over. An open transaction continues here only if all of its
+    /// topics are present. Otherwise, it counts as timed out, because a commit would apply only a part of it.
+    pub(in crate::kafka) fn adopt_transaction(
+        &mut self,
+        id: &str,
+        mut transaction: Transaction,
+        is_present: impl Fn(&str) -> bool,
+    ) -> Result<(), StateError> {
+        if let Some(mut own) = self.transaction(id)? {
+            self.complete(&mut own, false)?;
+        }
+        let read = transaction.offsets.values().flatten().map(|committed| &committed.topic);
+        let is_whole = transaction.partitions.keys().chain(read).all(|topic| is_present(topic));
+        if transaction.status == TransactionStatus::Open && !is_whole {
+            transaction.since = TimeMs(0);
+        }
+        self.save_transaction(id, transaction)
+    }
+
+    /// Drops the transactions that were open when this cluster last served. The other cluster has ended or continued
+    /// them in the copied topics. In any other topic, it has aborted them.
+    pub(in crate::kafka) fn drop_outdated_transactions(
+        &mut self,
+        is_copied: impl Fn(&str) -> bool,
+    ) -> Result<(), StateError> {
+        for (id, transaction) in self.machine.kafka.open_transactions.clone().iter() {
+            let mut transaction = Transaction::clone(transaction);
+            transaction.partitions.retain(|topic, _| !is_copied(topic));
+            self.complete(&mut transaction, false)?;
+            self.save_transaction(id, transaction)?;
+        }
+        Ok(())
+    }
+}
