@@ -1,8 +1,8 @@
-//! The server side of SCRAM-SHA-256 (RFC 5802, RFC 7677), with a token as the password.
+//! The server side of SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677), with a token as the password.
 
 use std::num::NonZeroU32;
 
-use aws_lc_rs::{hmac, pbkdf2};
+use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
@@ -11,34 +11,60 @@ use crate::hash;
 /// The lowest iteration count that clients accept. A token has 256 random bits, so it needs no more.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
-/// The keys that a server stores instead of a password.
-#[derive(Clone, Copy)]
+/// A SCRAM mechanism, which is named after its hash function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mechanism {
+    /// SCRAM-SHA-256.
+    Sha256,
+    /// SCRAM-SHA-512.
+    Sha512,
+}
+
+impl Mechanism {
+    fn algorithms(self) -> (hmac::Algorithm, pbkdf2::Algorithm) {
+        match self {
+            Mechanism::Sha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
+            Mechanism::Sha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
+        }
+    }
+
+    fn hash(self, bytes: &[u8]) -> Vec<u8> {
+        let algorithm = self.algorithms().0.digest_algorithm();
+        digest::digest(algorithm, bytes).as_ref().to_vec()
+    }
+
+    fn sign(self, key: &[u8], text: &str) -> Vec<u8> {
+        let key = hmac::Key::new(self.algorithms().0, key);
+        hmac::sign(&key, text.as_bytes()).as_ref().to_vec()
+    }
+}
+
+/// The keys that a server stores instead of a password. They have the length of the mechanism's hash.
+#[derive(Clone)]
 pub struct Keys {
+    /// The mechanism for which the keys were derived.
+    pub mechanism: Mechanism,
     /// The key that verifies the client's proof.
-    pub stored: [u8; 32],
+    pub stored: Vec<u8>,
     /// The key that signs the server's final message.
-    pub server: [u8; 32],
+    pub server: Vec<u8>,
 }
 
 impl Keys {
     /// Derives the keys from a principal's token.
     #[must_use]
-    pub fn of(principal: &str, token: &str) -> Keys {
-        Keys::salted(&salt_of(principal), token)
+    pub fn of(mechanism: Mechanism, principal: &str, token: &str) -> Keys {
+        Keys::salted(mechanism, &salt_of(principal), token)
     }
 
-    fn salted(salt: &[u8], password: &str) -> Keys {
-        let mut salted = [0; 32];
-        pbkdf2::derive(
-            pbkdf2::PBKDF2_HMAC_SHA256,
-            ITERATIONS,
-            salt,
-            password.as_bytes(),
-            &mut salted,
-        );
+    fn salted(mechanism: Mechanism, salt: &[u8], password: &str) -> Keys {
+        let (hmac, derivation) = mechanism.algorithms();
+        let mut salted = vec![0; hmac.digest_algorithm().output_len()];
+        pbkdf2::derive(derivation, ITERATIONS, salt, password.as_bytes(), &mut salted);
         Keys {
-            stored: hash(&sign(&salted, "Client Key")),
-            server: sign(&salted, "Server Key"),
+            mechanism,
+            stored: mechanism.hash(&mechanism.sign(&salted, "Client Key")),
+            server: mechanism.sign(&salted, "Server Key"),
         }
     }
 }
@@ -47,11 +73,6 @@ impl Keys {
 /// known. Deriving it from the name also avoids revealing which principals exist.
 fn salt_of(principal: &str) -> [u8; 32] {
     hash(format!("seachange scram {principal}").as_bytes())
-}
-
-fn sign(key: &[u8], text: &str) -> [u8; 32] {
-    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
-    tag.as_ref().try_into().unwrap_or_default()
 }
 
 /// The state of an exchange between the client's first and final messages.
@@ -98,13 +119,14 @@ impl Exchange {
             .split(',')
             .next()?;
         let signed = format!("{},{},{without_proof}", self.first.1, self.challenge);
-        let mut key: [u8; 32] = STANDARD.decode(proof).ok()?.try_into().ok()?;
+        let (mechanism, mut key) = (keys.mechanism, STANDARD.decode(proof).ok()?);
         key.iter_mut()
-            .zip(sign(&keys.stored, &signed))
+            .zip(mechanism.sign(&keys.stored, &signed))
             .for_each(|(byte, mask)| *byte ^= mask);
+        let has_key = constant_time::verify_slices_are_equal(&mechanism.hash(&key), &keys.stored).is_ok();
         // Older releases of librdkafka prepend their own nonce a second time.
-        let is_proven = nonce.ends_with(&self.nonce) && hash(&key) == keys.stored;
-        is_proven.then(|| format!("v={}", STANDARD.encode(sign(&keys.server, &signed))))
+        let is_proven = nonce.ends_with(&self.nonce) && has_key;
+        is_proven.then(|| format!("v={}", STANDARD.encode(mechanism.sign(&keys.server, &signed))))
     }
 }
 
@@ -119,7 +141,7 @@ mod tests {
         let last = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
         let finish = |nonce, password| {
             Exchange::salted("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", nonce, |_| salt.clone())?
-                .finish(&last, &Keys::salted(&salt, password))
+                .finish(&last, &Keys::salted(Mechanism::Sha256, &salt, password))
         };
         assert_eq!(
             finish(nonce, "pencil").unwrap(),

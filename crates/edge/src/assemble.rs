@@ -80,6 +80,30 @@ pub struct KafkaPort {
     pub address: String,
     /// Read access to topic data.
     pub topics: Arc<dyn Topics>,
+    pub additional: Vec<KafkaListener>,
+}
+
+/// An additional listener for the Kafka protocol. Its clients are given the other nodes' listeners of the same name.
+pub struct KafkaListener {
+    pub name: String,
+    pub listener: Box<dyn Listener>,
+    /// The `HOST:PORT` that is advertised to its clients.
+    pub address: String,
+}
+
+impl KafkaPort {
+    fn serve(self, api: &Api, context: &Arc<ConnectionContext>) {
+        let advertised = self.additional.iter().map(|it| (it.name.clone(), it.address.clone()));
+        let broker = Broker::start(api, self.topics, self.address, advertised.collect());
+        listener::accept(context, self.listener, Some(broker.backend(None)));
+        for additional in self.additional {
+            listener::accept(
+                context,
+                additional.listener,
+                Some(broker.backend(Some(additional.name))),
+            );
+        }
+    }
 }
 
 /// A node's client-facing server, which serves HTTP and the binary client protocol on one port.
@@ -149,15 +173,15 @@ impl Edge {
             binary: options.binary,
             meter: options.meter,
             allowed_hosts: options.allowed_hosts,
-            authenticator: authenticator.clone(),
-            workers: workers.clone(),
+            authenticator,
+            workers,
+            kafka_metrics: Arc::default(),
         }));
         collections::upgrade::start(&api);
-        let context = ConnectionContext::new(server.clone(), routes(api), Arc::new(frames));
+        let context = ConnectionContext::new(server.clone(), routes(api.clone()), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {
-            let broker = Broker::start(&server, cluster, port.topics, authenticator, workers, port.address);
-            listener::accept(&context, port.listener, Some(broker));
+            port.serve(&api, &context);
         }
         server.handle(address)
     }

@@ -37,7 +37,7 @@ mod telemetry;
 mod wording;
 
 pub use apps::convert::ContractError;
-pub use assemble::{Edge, EdgeOptions, KafkaPort};
+pub use assemble::{Edge, EdgeOptions, KafkaListener, KafkaPort};
 pub use authenticator::AuthOptions;
 pub use limits::Limits;
 pub use server::listener::{Drained, EdgeHandle};

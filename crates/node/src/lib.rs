@@ -13,7 +13,7 @@
 //! | `storage` | Checkpoints, snapshots and repair |
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
-//! | `apps`, `backup`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables` | Each feature's tasks |
+//! | `apps`, `backup`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
@@ -42,6 +42,7 @@ mod storage;
 mod streams;
 mod tables;
 mod tasks;
+pub mod tiering;
 
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};

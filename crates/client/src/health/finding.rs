@@ -64,7 +64,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
         }
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
         C::SplitBrain => Critical,
-        C::ClusterPaused | C::BackupLagging | C::BackupGap => Warning,
+        C::ClusterPaused | C::BackupLagging | C::BackupGap | C::TieringFailing => Warning,
+        C::KafkaLimitReached => Warning,
         C::BackupRetrying => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete => Warning,
@@ -116,6 +117,7 @@ fn remedy(code: HealthCode) -> &'static str {
         | C::MigrationTargetSilent
         | C::RevertUnavailable
         | C::FinalizeIncomplete => "follow the instructions in the cause, and see docs/runbooks/stuck-migration.md",
+        C::KafkaLimitReached => "delete unused groups, and see the limits in docs/reference/kafka-protocol.md",
         C::SplitBrain => "stop one of the clusters immediately, and see docs/runbooks/split-brain.md",
         C::ChangeBlocked | C::ChangeWaiting => {
             "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md"
@@ -123,6 +125,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::ClusterPaused => "check its data, then run `seachange resume`",
         C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
         C::BackupGap => "`seachange backup list` shows the entries that can be restored",
+        C::TieringFailing => "see the section on failures in docs/guides/tiered-storage.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

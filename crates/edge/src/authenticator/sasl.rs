@@ -1,16 +1,17 @@
 //! SASL authentication for Kafka clients. The password is a token.
 
-use credentials::scram::{Exchange, Keys};
-use machine::{Caller, TimeMs};
+use credentials::scram::{Exchange, Keys, Mechanism};
+use machine::{Caller, Catalog, TimeMs, Token, TokenId};
 
 use super::{AuthenticatedClient, Authenticator, BEARER, Cause, TransportInfo, holder_of};
 use crate::codes::ApiError;
 use crate::telemetry::SignInFailure;
 
 /// The supported mechanisms, by name.
-pub(crate) const MECHANISMS: [(&str, Sasl); 3] = [
+pub(crate) const MECHANISMS: [(&str, Sasl); 4] = [
     ("PLAIN", Sasl::Plain),
-    ("SCRAM-SHA-256", Sasl::ScramFirst),
+    ("SCRAM-SHA-256", Sasl::ScramFirst(Mechanism::Sha256)),
+    ("SCRAM-SHA-512", Sasl::ScramFirst(Mechanism::Sha512)),
     ("OAUTHBEARER", Sasl::Bearer),
 ];
 
@@ -20,8 +21,8 @@ pub(crate) enum Sasl {
     Plain,
     /// RFC 7628.
     Bearer,
-    ScramFirst,
-    ScramLast(Exchange),
+    ScramFirst(Mechanism),
+    ScramLast(Mechanism, Exchange),
 }
 
 impl Sasl {
@@ -33,7 +34,7 @@ impl Sasl {
             Sasl::Bearer => message
                 .split('\u{1}')
                 .find_map(|pair| pair.strip_prefix("auth=")?.split(' ').next_back()),
-            Sasl::ScramFirst | Sasl::ScramLast(_) => None,
+            Sasl::ScramFirst(_) | Sasl::ScramLast(..) => None,
         }
     }
 
@@ -50,6 +51,22 @@ impl Sasl {
 pub(crate) enum SaslStep {
     Next(Sasl),
     Authenticated(AuthenticatedClient),
+}
+
+/// Returns the keys that verify a token as a SCRAM password, if the token has them for that mechanism.
+fn scram_keys(catalog: &Catalog, mechanism: Mechanism, id: TokenId, token: &Token) -> Option<Keys> {
+    let (stored, server) = match mechanism {
+        Mechanism::Sha256 => (token.scram.stored.0.to_vec(), token.scram.server.0.to_vec()),
+        Mechanism::Sha512 => {
+            let keys = catalog.cluster.scram_sha512.get(&id)?;
+            (keys.stored.to_vec(), keys.server.to_vec())
+        }
+    };
+    Some(Keys {
+        mechanism,
+        stored,
+        server,
+    })
 }
 
 impl Authenticator {
@@ -85,15 +102,15 @@ impl Authenticator {
         };
         let ((caller, expires), response) = match expected {
             Sasl::Plain | Sasl::Bearer => (by_token(expected.token(message))?, String::new()),
-            Sasl::ScramFirst => {
+            Sasl::ScramFirst(mechanism) => {
                 let nonce: String = (0..3)
                     .map(|_| format!("{:016x}", self.environment.chance.next_u64()))
                     .collect();
                 let exchange = Exchange::begin(message, &nonce).ok_or_else(malformed)?;
                 let challenge = exchange.challenge.clone();
-                return Ok((SaslStep::Next(Sasl::ScramLast(exchange)), challenge));
+                return Ok((SaslStep::Next(Sasl::ScramLast(mechanism, exchange)), challenge));
             }
-            Sasl::ScramLast(exchange) => {
+            Sasl::ScramLast(mechanism, exchange) => {
                 let catalog = self.cluster.catalog();
                 let mut tokens = catalog
                     .cluster
@@ -102,14 +119,17 @@ impl Authenticator {
                     .iter()
                     .filter(|(_, token)| token.principal == exchange.principal);
                 let proven = tokens.find_map(|(id, token)| {
-                    let keys = Keys {
-                        stored: token.scram.stored.0,
-                        server: token.scram.server.0,
-                    };
+                    let keys = scram_keys(&catalog, mechanism, *id, token)?;
                     Some((id, token, exchange.finish(message, &keys)?))
                 });
                 // Do not log the user name, because the client may have put the token there.
-                let detail = "the SCRAM password is not a token of the principal given as the user name";
+                let detail = match mechanism {
+                    Mechanism::Sha256 => "the SCRAM password is not a token of the principal given as the user name",
+                    Mechanism::Sha512 => {
+                        "the SCRAM password is not a token of the principal given as the user name, or the token was \
+                         created below level 3 and supports only SCRAM-SHA-256"
+                    }
+                };
                 let (id, token, response) = proven.ok_or_else(|| Cause::new(SignInFailure::UnknownToken, detail))?;
                 let (caller, expires) = holder_of(*id, token, now)?;
                 ((Some(caller), expires), response)

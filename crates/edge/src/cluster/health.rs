@@ -98,7 +98,13 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
 
 /// Sets the node's problems, with their codes. `troubles` is set from the same reading, so that the two lists agree.
 pub(super) fn set_problems(api: &Api, details: &mut StatusDetails) {
-    let problems = api.cluster.status().problems;
+    let mut problems = api.cluster.status().problems;
+    let limit = api.kafka_metrics.recent_limit(api.environment.clock.now());
+    problems.extend(limit.map(|reason| {
+        ProblemKind::KafkaLimit.with(format!(
+            "a Kafka request was rejected in the last 10 minutes, because {reason}"
+        ))
+    }));
     details.status.troubles = problems.iter().map(ToString::to_string).collect();
     let with_code = |problem: Problem| NodeProblem::new(code_of(problem.kind), problem.message);
     details.problems = problems.into_iter().map(with_code).collect();
@@ -119,6 +125,8 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::RevertUnavailable => HealthCode::RevertUnavailable,
         ProblemKind::FinalizeIncomplete => HealthCode::FinalizeIncomplete,
         ProblemKind::SplitBrain => HealthCode::SplitBrain,
+        ProblemKind::KafkaLimit => HealthCode::KafkaLimitReached,
+        ProblemKind::TieringFailing => HealthCode::TieringFailing,
     }
 }
 

@@ -11,6 +11,8 @@ use crate::streams::consumers::{lag, topic_partitions};
 
 /// The maximum number of series of `seachange_consumer_lag_events`.
 const LAG_SERIES_MAX: usize = 500;
+/// The maximum number of series of `seachange_kafka_group_lag_records`.
+const PARTITION_LAG_SERIES_MAX: usize = 10_000;
 /// The approximate number of bytes that a scrape processes for each committed offset and each partition.
 const ITEM_BYTES: usize = 64;
 /// The kinds of change. Each is reported even if it has no changes, so that its series do not appear and disappear.
@@ -30,9 +32,17 @@ pub(super) async fn text(api: &Api) -> String {
     let partitions: usize = catalog.topics.values().map(|topic| topic.partitions as usize).sum();
     let bytes = (partitions + cluster.consumers().iter().count()) * ITEM_BYTES;
     let mut page = api.workers.run_if_large(bytes, move || page(&*cluster).text()).await;
-    let mut expiry = Page::default();
-    super::expiry::add_metrics(api, &mut expiry);
-    page.push_str(&expiry.text());
+    let mut rest = Page::default();
+    super::expiry::add_metrics(api, &mut rest);
+    api.kafka_metrics.write(&mut rest);
+    let open = api
+        .topics
+        .as_ref()
+        .map(|topics| topics.state().1.open_transactions.len());
+    let help = "Open Kafka transactions in the cluster.";
+    rest.gauge("seachange_kafka_transactions_open", help)
+        .is(open.unwrap_or(0));
+    page.push_str(&rest.text());
     page
 }
 
@@ -43,7 +53,34 @@ fn page(cluster: &dyn Cluster) -> Page {
     let mut page = Page::default();
     add_changes(&mut page, &catalog);
     add_consumer_lag(&mut page, &catalog, &consumers, &streams);
+    add_partition_lag(&mut page, &catalog, &consumers, &streams);
     page
+}
+
+/// Adds the lag of each group in each partition of a plain topic. Beyond the series limit, the groups that have not
+/// committed for the longest time are omitted, because abandoned groups have the highest lag.
+fn add_partition_lag(
+    page: &mut Page,
+    catalog: &Catalog,
+    consumers: &Consumers,
+    streams: &BTreeMap<String, StreamStatus>,
+) {
+    let partitions = topic_partitions(catalog);
+    let mut offsets = Vec::from_iter(consumers.iter().filter_map(|it| Some((partitions.get(it.0)?, it))));
+    offsets.sort_by_key(|(_, (.., consumer))| Reverse(consumer.committed));
+    let help = "Series of the lag per partition that were omitted because of the series limit.";
+    page.gauge("seachange_kafka_group_lag_omitted", help)
+        .is(offsets.len().saturating_sub(PARTITION_LAG_SERIES_MAX));
+    let help = "Retained offsets after the committed offset of a Kafka consumer group, by partition.";
+    let mut lags = page.gauge("seachange_kafka_group_lag_records", help);
+    for ((topic, partition), (stream, group, consumer)) in offsets.into_iter().take(PARTITION_LAG_SERIES_MAX) {
+        let labels = [
+            ("group", group),
+            ("topic", *topic),
+            ("partition", &partition.to_string()),
+        ];
+        lags.of(&labels, lag(consumer, streams.get(stream).copied().unwrap_or_default()));
+    }
 }
 
 fn add_changes(page: &mut Page, catalog: &Catalog) {

@@ -14,9 +14,9 @@ use super::connection::Connection;
 /// The wildcard value for the numeric fields of a filter.
 const ANY: i8 = 1;
 /// Resource types.
-const TOPIC: i8 = 2;
-const GROUP: i8 = 3;
-const CLUSTER: i8 = 4;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const GROUP: i8 = 3;
+pub(super) const CLUSTER: i8 = 4;
 /// Pattern types.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
@@ -58,8 +58,29 @@ struct GrantedAcl {
 }
 
 impl Connection {
+    /// Returns the operations that the client may perform on a resource, with one bit for each.
+    pub(super) fn authorized_operations(&self, kind: i8, name: &str) -> i32 {
+        let is_allowed = |right| {
+            let action = match (kind, right, name.strip_suffix(machine::kafka::COMMANDS)) {
+                (TOPIC, Right::Produce, Some(application)) => Action::with(Right::Send, application),
+                (TOPIC, Right::Follow, _) => Action::to_follow(name),
+                (TOPIC, ..) => Action::with(right, name),
+                (GROUP, ..) => machine::kafka::group_permission(name),
+                _ => Action::to(right),
+            };
+            self.broker.authenticator.is_still_allowed(&self.client, &action)
+        };
+        let granted = RIGHTS.iter().filter(|it| it.0 == kind && is_allowed(it.2));
+        // Every admitted client has the right `see`.
+        let implied = match kind {
+            GROUP => 1 << DESCRIBE,
+            _ => 1 << DESCRIBE | 1 << DESCRIBE_CONFIGS,
+        };
+        granted.fold(implied, |bits, (_, operation, _)| bits | 1 << operation)
+    }
+
     async fn granted_acls(&self) -> Result<Vec<GrantedAcl>, KafkaError> {
-        let catalog = self.broker.fresh().await?;
+        let catalog = self.broker.fresh_for_admin().await?;
         self.require(&Action::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
         Ok(all_granted_acls(&catalog.cluster.access))
     }

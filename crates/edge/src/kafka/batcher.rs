@@ -4,9 +4,8 @@
 use std::sync::Arc;
 
 use environment::channel::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use kafka::limits::BATCH_BYTES_MAX;
-use machine::kafka::{Code, KafkaError, Operation, OperationResult, Produce, ProducePayload, Request};
-use machine::limits::ENTRY_COMMANDS_MAX;
+use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducePayload, Request};
+use machine::limits::{ENTRY_COMMANDS_MAX, LARGE_ENTRY_BYTES_MAX};
 use machine::log::codec::Codec;
 use machine::{Body, Decision};
 
@@ -14,6 +13,8 @@ use super::Broker;
 
 /// The size at which a batch is closed. A batch of this size plus one maximum-size operation fits in an entry.
 const BATCH_TARGET_BYTES: usize = 768 << 10;
+/// The space that an operation may need in addition to the largest batch, for its caller and its names.
+const OVERHEAD_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
@@ -33,39 +34,41 @@ pub(super) type Queued = Result<oneshot::Receiver<OperationResult>, KafkaError>;
 impl Batcher {
     pub fn new(bytes_max: usize) -> (Batcher, mpsc::UnboundedReceiver<Waiting>) {
         let (queue, waiting) = mpsc::unbounded_channel();
-        let capacity = Arc::new(Semaphore::new(bytes_max.max(BATCH_BYTES_MAX)));
+        let capacity = Arc::new(Semaphore::new(bytes_max.max(LARGE_ENTRY_BYTES_MAX)));
         (Batcher { queue, capacity }, waiting)
     }
+}
 
+impl Broker {
     /// Queues an operation, waiting for capacity if the queue is full.
-    pub async fn queue(&self, request: Request) -> Queued {
-        let bytes = match &request.operation {
+    pub(super) async fn queue(&self, request: Request) -> Queued {
+        let bytes = match request.operation.batch().map(|produce| (&produce.topic, &produce.load)) {
             // Estimate the size, to avoid copying the batch only to measure it.
-            Operation::Produce {
-                produce:
-                    Produce {
-                        topic,
-                        load: ProducePayload::Batch { bytes, .. },
-                        ..
-                    },
-            } => 64 + request.caller.to_bytes().len() + topic.len() + bytes.len(),
-            Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => request.to_bytes().len(),
+            Some((topic, ProducePayload::Batch { bytes, .. })) => {
+                let id = match &request.operation {
+                    Operation::Transaction { id, .. } => id.len(),
+                    _ => 0,
+                };
+                64 + request.caller.to_bytes().len() + id + topic.len() + bytes.len()
+            }
+            Some((_, ProducePayload::Records { .. })) | None => request.to_bytes().len(),
         };
-        if bytes > BATCH_BYTES_MAX {
-            let reason = format!(
-                "the operation needs {bytes} bytes in the log, but the limit is {BATCH_BYTES_MAX}: send smaller \
-                     batches"
-            );
+        let max = self.cluster.catalog().kafka_batch_bytes_max();
+        if bytes > max + OVERHEAD_BYTES_MAX {
+            let reason =
+                format!("the operation needs {bytes} bytes in the log, but the limit is {max}: send smaller batches");
             return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
         let bytes = self
+            .batcher
             .capacity
             .clone()
             .acquire_many_owned(bytes as u32)
             .await
             .map_err(stopping)?;
         let (answer, receiver) = oneshot::channel();
-        self.queue
+        self.batcher
+            .queue
             .send(Waiting {
                 request,
                 response: answer,
@@ -76,7 +79,7 @@ impl Batcher {
     }
 
     /// Queues an operation and waits for its result.
-    pub async fn submit(&self, request: Request) -> OperationResult {
+    pub(super) async fn submit(&self, request: Request) -> OperationResult {
         await_result(self.queue(request).await).await
     }
 }
@@ -105,6 +108,9 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
             .await
             .unwrap_or_else(|refusal| vec![Err(refusal); clients.len()]);
         for (client, response) in clients.into_iter().zip(responses) {
+            if let Err(error) = &response {
+                report_limit(&broker, error);
+            }
             // The client may have disconnected.
             let _ = client.send(response);
         }
@@ -113,12 +119,25 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
 
 /// Returns the cost of applying an operation, measured in commands.
 fn work_of(operation: &Operation) -> usize {
-    match operation {
-        Operation::Produce { produce } => match &produce.load {
-            ProducePayload::Records { records } => records.len(),
-            ProducePayload::Batch { .. } => 1,
-        },
-        Operation::NewProducer | Operation::Group { .. } => 1,
+    match operation.batch().map(|produce| &produce.load) {
+        Some(ProducePayload::Records { records }) => records.len(),
+        Some(ProducePayload::Batch { .. }) | None => 1,
+    }
+}
+
+/// Reports a rejection at a limit in health and in the log, because clients display only the code.
+fn report_limit(broker: &Broker, error: &KafkaError) {
+    let codes = [
+        Code::GROUP_MAX_SIZE_REACHED,
+        Code::INVALID_COMMIT_OFFSET_SIZE,
+        Code::CONCURRENT_TRANSACTIONS,
+    ];
+    if let Some(reason) = error.reason.as_ref().filter(|_| codes.contains(&error.code)) {
+        let now = broker.environment.clock.now();
+        if broker.metrics.recent_limit(now).is_none() {
+            tracing::warn!(reason, "a Kafka request was rejected at a limit");
+        }
+        broker.metrics.record_limit(now, reason);
     }
 }
 

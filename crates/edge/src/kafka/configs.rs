@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka::messages::{
     AlterConfigs, AlterConfigsResponse, ConfigChange, DescribeConfigs, DescribeConfigsResponse, DescribedConfig,
-    DescribedResource, IncrementalAlterConfigs, Resource,
+    DescribedResource, IncrementalAlterConfigs, Resource, Synonym,
 };
-use machine::kafka::{CONFIGS, Code, Config, KafkaError, Source, Topic, TopicStep};
-use machine::{Catalog, NodeId, Setting};
+use machine::kafka::{CONFIGS, Code, Config, ConfigValues, KafkaError, Source, Topic, TopicStep};
+use machine::{Catalog, NodeId, Setting, limits};
 
 use super::connection::Connection;
 
@@ -32,11 +32,18 @@ impl Connection {
         request
             .resources
             .retain(|(resource, _)| seen.insert((resource.kind, resource.name.clone())));
-        let fresh = self.broker.fresh().await;
+        let fresh = self.broker.fresh_for_admin().await;
         let resources = request.resources.into_iter().map(|(resource, names)| {
             let found = fresh.clone().and_then(|catalog| configs_of(&catalog, &resource));
             let (names, mut configs) = (names.unwrap_or_default(), found.clone().unwrap_or_default());
             configs.retain(|config| names.is_empty() || names.contains(&config.name));
+            for config in configs.iter_mut().filter(|_| request.with_synonyms) {
+                config.synonyms.push(Synonym {
+                    name: config.name.clone(),
+                    value: config.value.clone(),
+                    source: config.source,
+                });
+            }
             DescribedResource {
                 outcome: found.into(),
                 resource,
@@ -82,7 +89,7 @@ impl Connection {
                              the cluster",
                     ));
                 }
-                let catalog = self.broker.fresh().await?;
+                let catalog = self.broker.fresh_for_admin().await?;
                 let topic = catalog.topics.get(&resource.name).cloned().unwrap_or_default();
                 let alter = TopicStep::Alter {
                     partitions: None,
@@ -117,28 +124,48 @@ fn changed(
     }
 }
 
-fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedConfig>, KafkaError> {
-    let config = |name: &str, value: &str, source, is_read_only| DescribedConfig {
+fn described(name: &str, value: &str, is_default: bool) -> DescribedConfig {
+    let known = CONFIGS.iter().find(|config| config.name == name);
+    DescribedConfig {
         name: name.to_owned(),
         value: value.to_owned(),
-        source,
-        is_read_only,
+        is_default,
+        source: if is_default { DEFAULT } else { SET_FOR_TOPIC },
+        // The numbers of Kafka's `ConfigType`.
+        value_type: match known.map(|config| config.values) {
+            None => 0,
+            Some(ConfigValues::Boolean) => 1,
+            Some(_) if name == Config::POLICY.name || name.ends_with(".throttled.replicas") => 7,
+            Some(ConfigValues::OneOf(_) | ConfigValues::Text) => 2,
+            Some(ConfigValues::Int(_)) => 3,
+            Some(ConfigValues::Long(_)) => 5,
+            Some(ConfigValues::Ratio) => 6,
+        },
         ..Default::default()
+    }
+}
+
+/// Describes every config that a plain topic can have.
+pub(super) fn topic_configs(catalog: &Catalog, topic: &Topic) -> impl Iterator<Item = DescribedConfig> {
+    let known = CONFIGS.iter().filter(|config| config.is_known(catalog));
+    known.map(|config| {
+        described(
+            config.name,
+            topic.text(*config),
+            !topic.configs.contains_key(config.name),
+        )
+    })
+}
+
+fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedConfig>, KafkaError> {
+    let fixed = |name, value: &dyn ToString| DescribedConfig {
+        is_read_only: true,
+        ..described(name, &value.to_string(), true)
     };
-    let fixed = |name, value: &dyn ToString| config(name, &value.to_string(), DEFAULT, true);
     let partitions = catalog.setting(Setting::TopicAutoPartitions).unwrap_or(0);
     let is_named = |node: &NodeId| node.0.to_string() == resource.name;
     match (resource.kind, catalog.source(&resource.name)) {
-        (TOPIC, Some(Source::Plain(topic))) => {
-            let unset = CONFIGS.iter().filter(|known| !topic.configs.contains_key(known.name));
-            let set = topic
-                .configs
-                .iter()
-                .map(|(name, value)| config(name, value, SET_FOR_TOPIC, false));
-            Ok(set
-                .chain(unset.map(|known| config(known.name, known.default, DEFAULT, false)))
-                .collect())
-        }
+        (TOPIC, Some(Source::Plain(topic))) => Ok(topic_configs(catalog, topic).collect()),
         (TOPIC, Some(Source::Stream { .. } | Source::Commands { .. })) => {
             Ok(vec![fixed(Config::POLICY.name, &Config::POLICY.default)])
         }
@@ -149,6 +176,8 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
             fixed("delete.topic.enable", &true),
             fixed("message.max.bytes", &Config::BATCH_BYTES.default),
             fixed("num.partitions", &partitions.max(1)),
+            fixed("offsets.retention.minutes", &(limits::GROUP_IDLE_MS_MAX / 60_000)),
+            fixed("transaction.max.timeout.ms", &limits::TRANSACTION_MS_MAX),
         ]),
         _ => Err(Code::INVALID_REQUEST.with_reason("only topics and cluster members have configs")),
     }

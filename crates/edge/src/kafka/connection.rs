@@ -11,10 +11,10 @@ use environment::{BoxFuture, Stream, timeout};
 use futures::FutureExt;
 use futures::future::{Either, ready, select};
 use kafka::limits::{REQUEST_BYTES_MAX, SIGN_IN_BYTES_MAX};
-use kafka::messages::{ApiRange, ApiVersions, ApiVersionsResponse};
-use kafka::{APIS, Call, Header, Reader, Request};
+use kafka::messages::ApiVersions;
+use kafka::{Api, Call, Header, Reader, Request, Wire};
 use machine::kafka::{Code, KafkaError, Operation, Source};
-use machine::{Action, Catalog, Right};
+use machine::{Action, Caller, Catalog, Right};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 
 use super::Broker;
@@ -33,10 +33,14 @@ type PendingResponse = (Response, OwnedSemaphorePermit);
 /// The state of a connection. The API handlers are methods of this type.
 pub(super) struct Connection {
     pub broker: Arc<Broker>,
+    /// The name of the additional listener that accepted the connection, or `None` for the main port.
+    pub listener: Option<String>,
     pub transport: TransportInfo,
     pub client: AuthenticatedClient,
     /// The next expected SASL message, while authentication is in progress.
     pub sasl: Option<Sasl>,
+    /// Whether SASL messages have no request header, as after version 0 of SaslHandshake.
+    pub has_raw_sasl: bool,
     /// Whether authentication has failed. The connection closes after the error response is sent.
     pub is_refused: bool,
     pub fetches: FetchSession,
@@ -47,11 +51,14 @@ pub(super) struct Connection {
 /// Serves a connection. An error contains the reason that the server closed it.
 pub(crate) async fn serve(
     broker: &Arc<Broker>,
+    listener: Option<String>,
     stream: Box<dyn Stream>,
     transport: TransportInfo,
 ) -> Result<(), ConnectionError> {
     let connection = Connection {
         broker: broker.clone(),
+        listener,
+        has_raw_sasl: false,
         client: broker.authenticator.authenticate(&transport, None)?,
         transport,
         sasl: None,
@@ -106,23 +113,19 @@ impl Connection {
         responses: mpsc::UnboundedSender<PendingResponse>,
     ) -> Result<(), ConnectionError> {
         let capacity = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
-        let unreadable = |error| ConnectionError::Protocol(format!("cannot parse a request: {error}"));
         let mut eviction = Eviction::default();
         while !self.is_refused
             && let Some(frame) = self.next_frame(&mut input).await?
         {
-            let (bytes, mut reader) = (frame.len(), Reader::new(frame));
-            let header = Header::read(&mut reader).map_err(unreadable)?;
-            tracing::debug!(
-                api = header.key,
-                version = header.version,
-                bytes,
-                "received a Kafka request"
-            );
-            let request = if header.key == ApiVersions::API.key {
-                Request::ApiVersions(ApiVersions {})
-            } else {
-                Request::read(&header, &mut reader).map_err(unreadable)?
+            let bytes = frame.len();
+            if self.has_raw_sasl && self.sasl.is_some() {
+                let response = Box::pin(ready(self.raw_sasl(&frame).await));
+                let permit = capacity.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+                let _ = responses.send((response, permit));
+                continue;
+            }
+            let Some((header, request)) = self.parse(frame)? else {
+                break;
             };
             let permits = match request {
                 Request::Produce(_) => bytes.max(REQUEST_BYTES_MAX / self.broker.limits.in_flight_max),
@@ -145,6 +148,48 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Decodes a request. Returns `None` if it is not supported, because the protocol has no response for that.
+    fn parse(&self, frame: Bytes) -> Result<Option<(Header, Request)>, ConnectionError> {
+        let (broker, bytes, mut reader) = (&self.broker, frame.len(), Reader::new(frame));
+        let header = Header::read(&mut reader);
+        let header = header.map_err(|error| ConnectionError::Protocol(format!("cannot parse a request: {error}")))?;
+        let (key, version) = (header.key, header.version);
+        let api = Api::of(key).map(|api| api.name).or_else(|| kafka::api_name(key));
+        let client_id = &header.client[..header.client.floor_char_boundary(machine::limits::PRINCIPAL_BYTES_MAX)];
+        tracing::debug!(api, version, bytes, "received a Kafka request");
+        // The body of ApiVersions is not needed, and its version may be newer than any that this node knows.
+        let request = if key == ApiVersions::API.key {
+            Ok(Request::ApiVersions(ApiVersions::default()))
+        } else {
+            Request::read(&header, &mut reader)
+        };
+        let api = api.unwrap_or("an unknown API");
+        match request {
+            Ok(request) => {
+                broker.metrics.count_request(api);
+                Ok(Some((header, request)))
+            }
+            Err(kafka::Error::Unsupported(..)) => {
+                broker.metrics.unsupported.increment();
+                if let Some(also) = broker.unsupported_log.happened(broker.environment.clock.now()) {
+                    tracing::warn!(
+                        peer = %self.transport.peer,
+                        api,
+                        key,
+                        version,
+                        ?client_id,
+                        also_since_the_last_line = also,
+                        "a Kafka client sent a request that is not supported, and its connection was closed"
+                    );
+                }
+                Ok(None)
+            }
+            Err(error) => Err(ConnectionError::Protocol(format!(
+                "cannot parse a request for version {version} of {api} from client {client_id:?}: {error}"
+            ))),
+        }
     }
 
     /// Reads the next request frame. Returns `None` if the client has disconnected or has been idle for too long.
@@ -198,41 +243,58 @@ impl Connection {
     }
 
     async fn dispatch(&mut self, header: Header, request: Request) -> Response {
+        let broker = self.broker.clone();
         let frame = match request {
             Request::Produce(request) => return self.produce(header, request).await,
-            Request::ApiVersions(_) => api_versions(header),
-            Request::SaslHandshake(request) => header.response_frame(&self.sasl_handshake(&header, &request)),
-            Request::SaslAuthenticate(request) => header.response_frame(&self.sasl_authenticate(&request).await),
-            Request::Metadata(request) => header.response_frame(&self.metadata(&header, request).await),
-            Request::JoinGroup(request) => header.response_frame(&self.join_group(&header, request).await),
-            Request::Fetch(request) => header.response_frame(&self.fetch(request).await),
-            Request::ListOffsets(request) => header.response_frame(&self.list_offsets(request).await),
-            Request::OffsetCommit(request) => header.response_frame(&self.offset_commit(request).await),
-            Request::OffsetFetch(request) => header.response_frame(&self.offset_fetch(request).await),
-            Request::FindCoordinator(request) => header.response_frame(&self.find_coordinator(request).await),
-            Request::Heartbeat(request) => header.response_frame(&self.heartbeat(request).await),
-            Request::LeaveGroup(request) => header.response_frame(&self.leave_group(request).await),
-            Request::SyncGroup(request) => header.response_frame(&self.sync_group(request).await),
-            Request::DescribeGroups(request) => header.response_frame(&self.describe_groups(request).await),
-            Request::ListGroups(_) => header.response_frame(&self.list_groups().await),
-            Request::CreateTopics(request) => header.response_frame(&self.create_topics(request).await),
-            Request::DeleteTopics(request) => header.response_frame(&self.delete_topics(request).await),
-            Request::DeleteRecords(request) => header.response_frame(&self.delete_records(request).await),
-            Request::InitProducerId(request) => header.response_frame(&self.init_producer_id(request).await),
+            Request::ApiVersions(_) => self.api_versions(header),
+            Request::SaslHandshake(request) => broker.respond(&header, &self.sasl_handshake(&header, &request)),
+            Request::SaslAuthenticate(request) => {
+                broker.respond(&header, &self.sasl_authenticate(&request.bytes).await)
+            }
+            Request::Metadata(request) => broker.respond(&header, &self.metadata(&header, request).await),
+            Request::DescribeCluster(request) => broker.respond(&header, &self.describe_cluster(request).await),
+            Request::DescribeLogDirs(request) => broker.respond(&header, &self.describe_log_dirs(request)),
+            Request::FindCoordinator(request) => broker.respond(&header, &self.find_coordinator(request).await),
+            Request::Fetch(request) => broker.respond(&header, &self.fetch(request).await),
+            Request::ListOffsets(request) => broker.respond(&header, &self.list_offsets(request).await),
             Request::OffsetForLeaderEpoch(request) => {
-                header.response_frame(&self.offset_for_leader_epoch(request).await)
+                broker.respond(&header, &self.offset_for_leader_epoch(request).await)
             }
-            Request::DescribeAcls(request) => header.response_frame(&self.describe_acls(request).await),
-            Request::CreateAcls(request) => header.response_frame(&self.create_acls(request).await),
-            Request::DeleteAcls(request) => header.response_frame(&self.delete_acls(request).await),
-            Request::DescribeConfigs(request) => header.response_frame(&self.describe_configs(request).await),
-            Request::AlterConfigs(request) => header.response_frame(&self.alter_configs(request).await),
-            Request::CreatePartitions(request) => header.response_frame(&self.create_partitions(request).await),
-            Request::DeleteGroups(request) => header.response_frame(&self.delete_groups(request).await),
+            Request::JoinGroup(request) => broker.respond(&header, &self.join_group(&header, request).await),
+            Request::SyncGroup(request) => broker.respond(&header, &self.sync_group(request).await),
+            Request::Heartbeat(request) => broker.respond(&header, &self.heartbeat(request).await),
+            Request::LeaveGroup(request) => broker.respond(&header, &self.leave_group(request).await),
+            Request::OffsetCommit(request) => broker.respond(&header, &self.offset_commit(request).await),
+            Request::OffsetFetch(request) => broker.respond(&header, &self.offset_fetch(request).await),
+            Request::OffsetDelete(request) => broker.respond(&header, &self.offset_delete(request).await),
+            Request::ListGroups(request) => broker.respond(&header, &self.list_groups(request).await),
+            Request::DescribeGroups(request) => broker.respond(&header, &self.describe_groups(&header, request).await),
+            Request::DeleteGroups(request) => broker.respond(&header, &self.delete_groups(request).await),
+            Request::InitProducerId(request) => broker.respond(&header, &self.init_producer_id(&header, request).await),
+            Request::AddPartitionsToTxn(request) => {
+                broker.respond(&header, &self.add_partitions(&header, request).await)
+            }
+            Request::AddOffsetsToTxn(request) => broker.respond(&header, &self.add_offsets(&header, request).await),
+            Request::TxnOffsetCommit(request) => {
+                broker.respond(&header, &self.txn_offset_commit(&header, request).await)
+            }
+            Request::EndTxn(request) => broker.respond(&header, &self.end_transaction(&header, request).await),
+            Request::ListTransactions(request) => broker.respond(&header, &self.list_transactions(request).await),
+            Request::DescribeTransactions(request) => {
+                broker.respond(&header, &self.describe_transactions(request).await)
+            }
+            Request::CreateTopics(request) => broker.respond(&header, &self.create_topics(request).await),
+            Request::CreatePartitions(request) => broker.respond(&header, &self.create_partitions(request).await),
+            Request::DeleteTopics(request) => broker.respond(&header, &self.delete_topics(request).await),
+            Request::DeleteRecords(request) => broker.respond(&header, &self.delete_records(request).await),
+            Request::DescribeConfigs(request) => broker.respond(&header, &self.describe_configs(request).await),
+            Request::AlterConfigs(request) => broker.respond(&header, &self.alter_configs(request).await),
             Request::IncrementalAlterConfigs(request) => {
-                header.response_frame(&self.incremental_alter_configs(request).await)
+                broker.respond(&header, &self.incremental_alter_configs(request).await)
             }
-            Request::OffsetDelete(request) => header.response_frame(&self.offset_delete(request).await),
+            Request::DescribeAcls(request) => broker.respond(&header, &self.describe_acls(request).await),
+            Request::CreateAcls(request) => broker.respond(&header, &self.create_acls(request).await),
+            Request::DeleteAcls(request) => broker.respond(&header, &self.delete_acls(request).await),
         };
         Box::pin(ready(Ok(frame)))
     }
@@ -243,6 +305,10 @@ impl Connection {
             .authenticator
             .require(&self.client, permission)
             .map_err(|refusal| otherwise.with_reason(refusal.0.detail))
+    }
+
+    pub fn caller(&self) -> Option<&Caller> {
+        self.client.principal.caller.as_ref()
     }
 
     /// Returns a request to perform `operation` on behalf of the client.
@@ -266,20 +332,11 @@ pub(super) fn find<'c>(
     found.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION.into())
 }
 
-/// Builds the ApiVersions response. For an unsupported request version, it responds in version 0 so that the client can
-/// retry (KIP-511).
-fn api_versions(mut header: Header) -> Vec<u8> {
-    let apis = APIS.iter().map(|api| ApiRange {
-        key: api.key,
-        min: api.min,
-        max: api.max,
-    });
-    let mut response = ApiVersionsResponse {
-        apis: apis.collect(),
-        ..Default::default()
-    };
-    if !(0..=ApiVersions::API.max).contains(&header.version) {
-        (header.version, response.code) = (0, Code::UNSUPPORTED_VERSION);
+impl Broker {
+    /// Encodes the frame of a response, and counts its errors.
+    pub(super) fn respond(&self, header: &Header, response: &impl Wire) -> Vec<u8> {
+        let api = Api::of(header.key).map_or("", |api| api.name);
+        response.visit_codes(&mut |code| self.metrics.count_error(api, code));
+        header.response_frame(response)
     }
-    header.response_frame(&response)
 }

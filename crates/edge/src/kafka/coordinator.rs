@@ -91,7 +91,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 caller: None,
                 operation,
             };
-            queued.push(broker.batcher.queue(request).await);
+            queued.push(broker.queue(request).await);
         }
         for queued in queued {
             // A failed operation is still due at the next tick, so the error can be ignored.
@@ -126,6 +126,17 @@ impl Broker {
             };
         }
         Ok(())
+    }
+
+    /// Returns whether this node lists the groups and transactions. Only the coordinator does, because clients query every
+    /// node and concatenate the results. Without a coordinator, an empty list would be wrong.
+    pub(super) async fn lists_as_coordinator(&self) -> Result<bool, KafkaError> {
+        let has_leader = self.fresh_for_admin().await.is_ok() && self.leader().is_some();
+        if has_leader {
+            Ok(self.is_leader())
+        } else {
+            Err(Code::COORDINATOR_LOAD_IN_PROGRESS.into())
+        }
     }
 
     fn due(&self) -> Vec<Operation> {
@@ -190,7 +201,6 @@ impl Connection {
             step,
         };
         self.broker
-            .batcher
             .submit(self.request(operation))
             .await
             .map_err(as_coordinator)

@@ -1,5 +1,7 @@
-//! Fetch, which any node can serve. Nodes expose only committed data, so `read_committed` returns the same records.
+//! Fetch, which any node can serve.
 
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,21 +10,34 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka::batch;
 use kafka::limits::FETCH_BYTES_MAX;
-use kafka::messages::{Fetch, FetchResponse, FetchedPartition};
+use kafka::messages::{AbortedTransaction, Fetch, FetchResponse, FetchedPartition, READ_COMMITTED, TopicRef};
 use machine::kafka::{Code, KafkaError, Record, Source};
-use machine::{EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, ReadError};
+use machine::{Catalog, EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, ReadError};
 
+use super::brokers::{id_of, members};
 use super::connection::{Connection, find};
 use super::fetch_session::SessionPartition;
-use super::metadata::{id_of, members};
 use super::{Broker, add};
 use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
+use crate::telemetry::Volume;
+
+/// The parameters that all partitions of a fetch share.
+#[derive(Clone, Copy)]
+struct Options {
+    bytes_max: usize,
+    is_read_committed: bool,
+    preferred_replica: Option<NodeId>,
+}
 
 /// The result of one pass over all partitions of a fetch.
 #[derive(Default)]
 struct Round {
     partitions: Vec<FetchedPartition>,
     bytes: usize,
+    /// The estimated size of the readable records that did not fit in the response.
+    backlog_bytes: u64,
+    /// The amount of data in the response, by topic.
+    volumes: Vec<(String, Volume)>,
     /// The streams and their end offsets. A long poll waits for any of them to grow.
     ends: Vec<(String, Offset)>,
     /// Whether any partition is compacted. Compacted partitions have no stream, so a long poll waits for the next
@@ -31,8 +46,21 @@ struct Round {
 }
 
 impl Round {
-    fn has(&self, code: Code) -> bool {
-        self.partitions.iter().any(|partition| partition.code == code)
+    /// Returns whether the result says that records, offsets or topics do not exist.
+    fn is_negative(&self) -> bool {
+        let codes = [
+            Code::OFFSET_OUT_OF_RANGE,
+            Code::UNKNOWN_TOPIC_OR_PARTITION,
+            Code::UNKNOWN_TOPIC_ID,
+        ];
+        self.bytes == 0 || self.partitions.iter().any(|partition| codes.contains(&partition.code))
+    }
+
+    fn failed(followed: &[&mut SessionPartition], refusal: &KafkaError) -> Round {
+        Round {
+            partitions: followed.iter().map(|followed| failed(followed, refusal)).collect(),
+            ..Round::default()
+        }
     }
 }
 
@@ -51,19 +79,22 @@ impl Connection {
             ..Default::default()
         };
         let followed = session.in_read_order();
-        let fetched = self.long_poll(&request, &followed).await;
-        for (followed, fetched) in followed.into_iter().zip(fetched) {
+        let round = self.long_poll(&request, &followed).await;
+        for (topic, volume) in round.volumes {
+            self.broker.metrics.count_fetched(&topic, volume);
+        }
+        for (followed, fetched) in followed.into_iter().zip(round.partitions) {
             let is_quiet = fetched.code == Code::NONE && fetched.batches.is_empty() && fetched.preferred_replica < 0;
-            let extent = (fetched.start, fetched.end);
-            if followed.reported.replace(extent) != Some(extent) || !is_quiet {
-                add(&mut response.topics, &followed.topic, fetched);
+            let offsets = [fetched.start, fetched.stable_end, fetched.end];
+            if followed.reported.replace(offsets) != Some(offsets) || !is_quiet {
+                add(&mut response.topics, &*followed.topic, fetched);
             }
         }
         self.fetches = session;
         response
     }
 
-    async fn long_poll(&self, request: &Fetch, followed: &[&mut SessionPartition]) -> Vec<FetchedPartition> {
+    async fn long_poll(&self, request: &Fetch, followed: &[&mut SessionPartition]) -> Round {
         let Broker {
             environment,
             cluster,
@@ -73,32 +104,29 @@ impl Connection {
         } = &*self.broker;
         let wait = Duration::from_millis(request.wait_ms_max.try_into().unwrap_or(0));
         let deadline = environment.clock.now() + wait.min(limits.request_time_max);
-        let bytes_max = usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX);
-        let preferred_replica = self.broker.preferred_replica(&request.rack);
+        let bytes_min = u64::try_from(request.bytes_min).unwrap_or(0);
+        let options = Options {
+            bytes_max: usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX),
+            is_read_committed: request.isolation == READ_COMMITTED,
+            preferred_replica: self.preferred_replica(&request.rack),
+        };
         loop {
             if self.broker.has_successor() {
-                let moved = Code::NOT_LEADER_OR_FOLLOWER.into();
-                return followed.iter().map(|followed| failed(followed, &moved)).collect();
+                return Round::failed(followed, &Code::NOT_LEADER_OR_FOLLOWER.into());
             }
             let applied = topics.state().0;
-            let round = self.round(followed, bytes_max, preferred_replica).await;
+            let round = self.round(followed, options).await;
             let now = environment.clock.now();
             let has_failed = round.partitions.iter().any(|partition| partition.code != Code::NONE);
-            if has_failed
-                || preferred_replica.is_some()
-                || now >= deadline
-                || round.bytes as i64 >= request.bytes_min.into()
-            {
-                // Only an up-to-date, connected node may report that records, offsets or topics do not exist.
-                let is_negative = round.bytes == 0
-                    || round.has(Code::OFFSET_OUT_OF_RANGE)
-                    || round.has(Code::UNKNOWN_TOPIC_OR_PARTITION);
-                if !is_negative {
-                    return round.partitions;
+            let has_enough = round.backlog_bytes.saturating_add(round.bytes as u64) >= bytes_min;
+            if has_failed || has_enough || options.preferred_replica.is_some() || now >= deadline {
+                // Only an up-to-date, connected node may give a negative result.
+                if !round.is_negative() {
+                    return round;
                 }
                 return match self.broker.fresh().await {
-                    Ok(_) => self.round(followed, bytes_max, preferred_replica).await.partitions,
-                    Err(refusal) => followed.iter().map(|followed| failed(followed, &refusal)).collect(),
+                    Ok(_) => self.round(followed, options).await,
+                    Err(refusal) => Round::failed(followed, &refusal),
                 };
             }
             let mut news: FuturesUnordered<_> = round
@@ -123,15 +151,18 @@ impl Connection {
         }
     }
 
-    async fn round(
-        &self,
-        followed: &[&mut SessionPartition],
-        bytes_max: usize,
-        preferred_replica: Option<NodeId>,
-    ) -> Round {
-        let mut round = Round::default();
+    async fn round(&self, followed: &[&mut SessionPartition], options: Options) -> Round {
+        let (catalog, mut round) = (self.broker.cluster.catalog(), Round::default());
+        let mut resolved: Option<(&Arc<TopicRef>, Result<String, Code>)> = None;
         for followed in followed {
-            let fetched = self.partition(followed, bytes_max, preferred_replica, &mut round).await;
+            // Consecutive partitions usually belong to one topic.
+            let topic = &followed.topic;
+            resolved.take_if(|(previous, _)| !Arc::ptr_eq(previous, topic));
+            let (_, name) = resolved.get_or_insert_with(|| (topic, self.broker.topic_names.resolve(&catalog, topic)));
+            let fetched = match name {
+                Ok(name) => self.partition(&catalog, name, followed, options, &mut round).await,
+                Err(code) => Err((*code).into()),
+            };
             round
                 .partitions
                 .push(fetched.unwrap_or_else(|refusal| failed(followed, &refusal)));
@@ -141,46 +172,85 @@ impl Connection {
 
     async fn partition(
         &self,
+        catalog: &Catalog,
+        topic: &str,
         followed: &SessionPartition,
-        bytes_max: usize,
-        preferred_replica: Option<NodeId>,
+        options: Options,
         round: &mut Round,
     ) -> Result<FetchedPartition, KafkaError> {
         let (broker, requested) = (&self.broker, &followed.request);
-        let catalog = broker.cluster.catalog();
-        let (source, stream) = find(&catalog, &followed.topic, requested.partition)?;
+        let (source, stream) = find(catalog, topic, requested.partition)?;
         self.require(&source.read_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
-        let extent = broker.topics.extent(&stream);
+        let (extent, state) = (broker.topics.extent(&stream), broker.topics.state().1);
+        let stable_end = state.stable_end(&stream, &extent);
         let from = u64::try_from(requested.offset).ok().map(Offset);
         let from = from
             .filter(|from| (extent.start..=extent.end).contains(from))
             .ok_or(Code::OFFSET_OUT_OF_RANGE)?;
-        let left = bytes_max.saturating_sub(round.bytes);
-        let mut batches = Bytes::new();
-        if preferred_replica.is_none() && from < extent.end && (round.bytes == 0 || left > 0) {
+        let mut fetched = FetchedPartition {
+            partition: requested.partition,
+            start: extent.start.0 as i64,
+            end: extent.end.0 as i64,
+            stable_end: stable_end.0 as i64,
+            preferred_replica: id_of(options.preferred_replica),
+            ..Default::default()
+        };
+        let is_compacted = matches!(source, Source::Plain(topic) if topic.is_compacted());
+        let end = if options.is_read_committed {
+            stable_end
+        } else {
+            extent.end
+        };
+        let left = options.bytes_max.saturating_sub(round.bytes);
+        if options.preferred_replica.is_none() && from < end && (round.bytes == 0 || left > 0) {
             let capacity = left.min(requested.bytes_max.try_into().unwrap_or(0));
-            batches = broker.batches(source, stream.clone(), from, capacity.max(1)).await?;
+            let mut batches = broker.batches(source, &stream, from..end, capacity.max(1)).await?;
+            let (next, records) = batch::truncate(&mut batches, end).unwrap_or((end, 0));
             let bytes = batches.len();
             // Only the first batch of a response may exceed the size limits (KIP-74).
-            if round.bytes > 0 && bytes > capacity {
-                batches.clear();
+            if round.bytes == 0 || bytes <= capacity {
+                // The aborted records of a compacted partition have already been removed.
+                if options.is_read_committed && !is_compacted && state.has_aborts_from(&stream, from) {
+                    fetched.aborted = broker.aborted(&stream, from..next).await?;
+                }
+                let bytes = bytes as u64;
+                round.volumes.push((topic.to_owned(), Volume { records, bytes }));
+                fetched.batches = batches;
             }
             round.bytes += bytes;
+            if next < end {
+                round.backlog_bytes += broker.bytes_in(&stream, next..end);
+            }
+        } else if from < end {
+            round.backlog_bytes += broker.bytes_in(&stream, from..end);
         }
-        // Read the end offset again, so that no returned record is beyond the reported end.
-        let end = broker.topics.extent(&stream).end.0 as i64;
-        round.has_compacted |= matches!(source, Source::Plain(topic) if topic.is_compacted());
+        round.has_compacted |= is_compacted;
         round.ends.push((stream, extent.end));
-        let (partition, start) = (requested.partition, extent.start.0 as i64);
-        Ok(FetchedPartition {
-            partition,
-            start,
-            end,
-            stable_end: end,
-            preferred_replica: id_of(preferred_replica),
-            batches,
-            ..Default::default()
-        })
+        Ok(fetched)
+    }
+
+    /// Returns a caught-up member in the client's zone, if this node is the leader and is in a different zone
+    /// (KIP-392).
+    fn preferred_replica(&self, rack: &str) -> Option<NodeId> {
+        let (broker, catalog) = (&self.broker, self.broker.cluster.catalog());
+        if rack.is_empty() || catalog.member_attributes(broker.node).zone == rack || !broker.is_leader() {
+            return None;
+        }
+        let (status, silent) = (broker.cluster.status(), broker.topics.unresponsive_members());
+        let listed = self.own_brokers(None).live;
+        let is_following = |node: &NodeId| {
+            let matched = status
+                .members
+                .iter()
+                .find(|member| member.node == *node)
+                .and_then(|member| member.matched);
+            !silent.contains(node) && matched.is_some_and(|matched| matched.0 + READY_LAG_MAX >= status.committed.0)
+        };
+        members(&catalog)
+            .filter(|(_, attributes)| attributes.zone == rack && !attributes.drained)
+            .map(|(node, _)| node)
+            .filter(|node| listed.iter().any(|it| it.endpoint.node == id_of(Some(*node))))
+            .find(is_following)
     }
 }
 
@@ -193,36 +263,37 @@ fn failed(followed: &SessionPartition, refusal: &KafkaError) -> FetchedPartition
 }
 
 impl Broker {
-    /// Returns a caught-up member in the client's zone, if this node is the leader and is in a different zone
-    /// (KIP-392).
-    fn preferred_replica(&self, rack: &str) -> Option<NodeId> {
-        let catalog = self.cluster.catalog();
-        if rack.is_empty() || catalog.member_attributes(self.node).zone == rack || !self.is_leader() {
-            return None;
+    /// Estimates the size of the records at `offsets`.
+    fn bytes_in(&self, stream: &str, offsets: Range<Offset>) -> u64 {
+        let bytes_from = |offset| self.topics.bytes_from(stream, offset);
+        match bytes_from(offsets.start) {
+            // The estimate for a large backlog saturates.
+            bytes if bytes >= u32::MAX.into() => bytes,
+            bytes => bytes.saturating_sub(bytes_from(offsets.end)),
         }
-        let (status, silent) = (self.cluster.status(), self.topics.unresponsive_members());
-        let is_following = |node: &NodeId| {
-            let matched = status
-                .members
-                .iter()
-                .find(|member| member.node == *node)
-                .and_then(|member| member.matched);
-            !silent.contains(node) && matched.is_some_and(|matched| matched.0 + READY_LAG_MAX >= status.committed.0)
-        };
-        members(&catalog)
-            .filter(|(_, attributes)| attributes.zone == rack && !attributes.drained)
-            .map(|(node, _)| node)
-            .find(is_following)
     }
 
-    /// Reads record batches, starting with the batch that contains `from`.
+    async fn aborted(&self, stream: &str, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, KafkaError> {
+        let aborted = self.topics.aborted(stream.to_owned(), offsets).await;
+        let mut aborted = aborted.map_err(|error| read_error_code(&error))?;
+        aborted.sort_by_key(|aborted| aborted.first);
+        let listed = aborted.into_iter().map(|aborted| AbortedTransaction {
+            producer: aborted.producer as i64,
+            first: aborted.first.0 as i64,
+        });
+        Ok(listed.collect())
+    }
+
+    /// Reads record batches, starting with the batch that contains the start of `offsets`. Whole batches after their end
+    /// may follow.
     async fn batches(
         &self,
         source: Source<'_>,
-        stream: String,
-        from: Offset,
+        stream: &str,
+        offsets: Range<Offset>,
         bytes_max: usize,
     ) -> Result<Bytes, KafkaError> {
+        let (stream, from) = (stream.to_owned(), offsets.start);
         let fetched = match source {
             Source::Stream {
                 version: version @ Some(_),
@@ -238,13 +309,13 @@ impl Broker {
                 self.topics.fetch(stream, from, bytes_max).await
             }
         };
-        match fetched {
-            Ok(Fetched::Batches(batches)) => Ok(batches),
-            Ok(Fetched::Records(records)) => {
-                let fit = records.partition_point(|(offset, _)| offset.0 - records[0].0.0 <= i32::MAX as u64);
-                Ok(batch::encode(&records[..fit], None))
+        match fetched.map_err(|error| read_error_code(&error))? {
+            Fetched::Batches(batches) => Ok(batches),
+            Fetched::Records(mut records) => {
+                records.retain(|(offset, _)| *offset < offsets.end);
+                let is_append_time = matches!(source, Source::Plain(topic) if topic.uses_append_time());
+                Ok(batch::encode_page(records, is_append_time))
             }
-            Err(error) => Err(read_error_code(&error).into()),
         }
     }
 }
@@ -257,7 +328,7 @@ pub(super) fn read_error_code(error: &ReadError) -> Code {
     }
 }
 
-fn record_of(event: Event) -> (Offset, Record) {
+fn record_of(event: Event) -> (Offset, Option<Record>) {
     let version = event.version;
     let header = (version != EVENT_VERSION_FIRST).then(|| ("version".into(), Some(version.to_string().into())));
     let record = Record {
@@ -266,5 +337,5 @@ fn record_of(event: Event) -> (Offset, Record) {
         value: Some(event.value),
         headers: header.into_iter().collect(),
     };
-    (event.offset, record)
+    (event.offset, Some(record))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka::limits::ELEMENTS_MAX;
-use kafka::messages::{Fetch, FetchPartition};
+use kafka::messages::{Fetch, FetchPartition, TopicRef};
 use machine::kafka::Code;
 use machine::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -18,15 +18,15 @@ pub(super) struct FetchSession {
     pub id: i32,
     epoch_next: i32,
     turn_next: u64,
-    partitions: BTreeMap<(Arc<str>, u32), SessionPartition>,
+    partitions: BTreeMap<(Arc<TopicRef>, u32), SessionPartition>,
 }
 
 /// A partition that the client reads.
 pub(super) struct SessionPartition {
-    pub topic: Arc<str>,
+    pub topic: Arc<TopicRef>,
     pub request: FetchPartition,
-    /// The start and end offsets last reported to the client.
-    pub reported: Option<(i64, i64)>,
+    /// The start, last stable and end offsets that were last reported to the client.
+    pub reported: Option<[i64; 3]>,
     /// The read order. The partition with the lowest value is read first.
     turn: u64,
 }
@@ -34,6 +34,10 @@ pub(super) struct SessionPartition {
 impl FetchSession {
     /// Applies a request's changes to the session. If the request opens a session, that session gets `new_id`.
     pub fn update(&mut self, request: &Fetch, new_id: i32) -> Result<(), Code> {
+        // A client that falls back from ids to names, or the reverse, must start a new session.
+        let has_id = |topic: &TopicRef| topic.id != kafka::Uuid::default();
+        let kinds = self.partitions.keys().next().zip(request.topics.first());
+        let changes_kind = kinds.is_some_and(|((known, _), (requested, _))| has_id(known) != has_id(requested));
         match request.session_epoch {
             ..=-1 => *self = FetchSession::default(),
             0 => {
@@ -44,13 +48,15 @@ impl FetchSession {
             }
             _ if self.id == 0 || self.id != request.session => return Err(Code::FETCH_SESSION_ID_NOT_FOUND),
             epoch if epoch != self.epoch_next => return Err(Code::INVALID_FETCH_SESSION_EPOCH),
+            _ if changes_kind => return Err(Code::FETCH_SESSION_TOPIC_ID_ERROR),
             _ => {}
         }
         self.epoch_next = self.epoch_next.checked_add(1).unwrap_or(1);
         for (topic, partitions) in &request.topics {
             // Truncate the name to bound memory use. The extra byte keeps an overlong name from matching an existing
             // topic.
-            let topic: Arc<str> = topic[..topic.ceil_char_boundary(TOPIC_NAME_BYTES_MAX + 1)].into();
+            let name = topic.name[..topic.name.ceil_char_boundary(TOPIC_NAME_BYTES_MAX + 1)].to_owned();
+            let topic = Arc::new(TopicRef { name, id: topic.id });
             for requested in partitions {
                 // Move an updated partition to the end of the read order, so that full responses do not starve other
                 // partitions.
@@ -65,7 +71,7 @@ impl FetchSession {
             }
         }
         for (topic, partitions) in &request.forgotten {
-            let topic: Arc<str> = topic.as_str().into();
+            let topic = Arc::new(topic.clone());
             partitions
                 .iter()
                 .for_each(|partition| drop(self.partitions.remove(&(topic.clone(), *partition))));

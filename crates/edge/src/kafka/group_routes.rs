@@ -6,7 +6,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use client::wire::{GroupList, GroupMember, GroupPartition, GroupRecord, GroupState, GroupsParameters};
 use kafka::messages::ByTopic;
-use kafka::{Reader, Wire};
+use kafka::{Reader, Version, Wire};
 use machine::kafka::{Group, Member, Phase};
 use machine::{Catalog, StreamStatus};
 
@@ -101,7 +101,7 @@ fn add_assignments(
 
 /// Decodes a member's assignment. A client wrote it, so it may be malformed or name partitions that do not exist.
 fn assigned_streams(member: &Member, catalog: &Catalog) -> Vec<String> {
-    let assignment = <(i16, ByTopic<u32>)>::read(&mut Reader::new(member.assignment.clone()), 0);
+    let assignment = <(i16, ByTopic<u32>)>::read(&mut Reader::new(member.assignment.clone()), Version::FIXED);
     let (_version, topics) = assignment.unwrap_or_default();
     let streams = topics.iter().flat_map(|(topic, partitions)| {
         let source = catalog.source(topic);

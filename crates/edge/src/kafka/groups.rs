@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kafka::Header;
 use kafka::messages::{
     DeleteGroups, DeleteGroupsResponse, DescribeGroups, DescribeGroupsResponse, DescribedGroup, DescribedMember,
-    ListGroupsResponse,
+    ListGroups, ListGroupsResponse, ListedGroup,
 };
 use machine::kafka::{Code, Group, GroupStep, Phase};
 
 use super::connection::Connection;
 use super::coordinator::as_coordinator;
-use super::{Broker, distinct};
+use super::{Broker, acls, distinct};
+
+/// The type of all groups.
+const CLASSIC: &str = "classic";
+/// The first version of DescribeGroups that returns an error for an unknown group.
+const NOT_FOUND_SINCE: i16 = 6;
 
 impl Broker {
     pub(super) fn group(&self, name: &str) -> Option<Arc<Group>> {
@@ -21,35 +27,54 @@ impl Broker {
 }
 
 impl Connection {
-    /// Lists groups only on the coordinator, because clients query every node and concatenate the results.
-    pub(super) async fn list_groups(&self) -> ListGroupsResponse {
+    pub(super) async fn list_groups(&self, request: ListGroups) -> ListGroupsResponse {
+        let lists = self.broker.lists_as_coordinator().await;
+        let passes = |filter: &[String], value: &str| {
+            filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
+        };
         let mut groups = BTreeMap::new();
-        if self.broker.ensure_coordinator().await.is_ok() {
-            let consumers = self.broker.cluster.consumers();
-            groups.extend(consumers.iter().map(|(_, name, _)| (name.to_owned(), String::new())));
-            for (name, group) in self.broker.topics.state().1.groups.iter() {
-                groups.insert(name.clone(), group.protocol_type.clone());
-            }
+        if lists == Ok(true) && passes(&request.types, CLASSIC) {
+            let (consumers, empty) = (self.broker.cluster.consumers(), Arc::<Group>::default());
+            groups.extend(consumers.iter().map(|(_, name, _)| (name.to_owned(), empty.clone())));
+            groups.extend(BTreeMap::clone(&self.broker.topics.state().1.groups));
         }
+        let phases = [Phase::Empty, Phase::Joining, Phase::Assigning, Phase::Stable].map(state_of);
+        let states = Vec::from_iter(phases.into_iter().filter(|state| passes(&request.states, state)));
+        groups.retain(|_, group| states.contains(&state_of(group.phase)));
+        let listed = groups.into_iter().map(|(name, group)| ListedGroup {
+            group: name,
+            protocol_type: group.protocol_type.clone(),
+            state: state_of(group.phase).to_owned(),
+            group_type: CLASSIC.to_owned(),
+        });
         ListGroupsResponse {
-            groups: groups.into_iter().collect(),
-            ..Default::default()
+            throttle_ms: 0,
+            code: Code::of(&lists),
+            groups: listed.collect(),
         }
     }
 
-    pub(super) async fn describe_groups(&self, request: DescribeGroups) -> DescribeGroupsResponse {
-        let code = Code::of(&self.broker.fresh().await.map_err(as_coordinator));
-        let groups = distinct(request.groups)
-            .into_iter()
-            .map(|name| match self.broker.group(&name) {
-                Some(group) if code == Code::NONE => describe(name, &group),
+    pub(super) async fn describe_groups(&self, header: &Header, request: DescribeGroups) -> DescribeGroupsResponse {
+        let fresh = self.broker.fresh().await.map_err(as_coordinator);
+        let groups = distinct(request.groups).into_iter().map(|name| {
+            let mut described = match self.broker.group(&name) {
+                Some(group) if fresh.is_ok() => describe(&group),
                 Some(_) | None => DescribedGroup {
-                    code,
-                    group: name,
+                    code: Code::of(&fresh),
                     state: "Dead".to_owned(),
                     ..Default::default()
                 },
-            });
+            };
+            if described.state == "Dead" && fresh.is_ok() && header.version >= NOT_FOUND_SINCE {
+                (described.code, described.message) =
+                    (Code::GROUP_ID_NOT_FOUND, Some("the group does not exist".into()));
+            }
+            if request.with_operations {
+                described.operations = self.authorized_operations(acls::GROUP, &name);
+            }
+            described.group = name;
+            described
+        });
         DescribeGroupsResponse {
             throttle_ms: 0,
             groups: groups.collect(),
@@ -66,13 +91,16 @@ impl Connection {
     }
 }
 
-fn describe(name: String, group: &Group) -> DescribedGroup {
-    let state = match group.phase {
+fn state_of(phase: Phase) -> &'static str {
+    match phase {
         Phase::Empty => "Empty",
         Phase::Gathering | Phase::Joining => "PreparingRebalance",
         Phase::Assigning => "CompletingRebalance",
         Phase::Stable => "Stable",
-    };
+    }
+}
+
+fn describe(group: &Group) -> DescribedGroup {
     let members = group.members.iter().map(|(id, member)| DescribedMember {
         member: id.clone(),
         instance: member.instance.clone(),
@@ -82,8 +110,7 @@ fn describe(name: String, group: &Group) -> DescribedGroup {
         assignment: member.assignment.clone(),
     });
     DescribedGroup {
-        group: name,
-        state: state.to_owned(),
+        state: state_of(group.phase).to_owned(),
         protocol_type: group.protocol_type.clone(),
         protocol: group.protocol.clone(),
         members: members.collect(),

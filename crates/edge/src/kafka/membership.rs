@@ -1,11 +1,10 @@
 //! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the consumer group membership protocol.
 
-use bytes::Bytes;
 use kafka::Header;
 use kafka::limits::SESSION_MS;
 use kafka::messages::{
     Heartbeat, HeartbeatResponse, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup, LeaveGroupResponse,
-    SyncGroup, SyncGroupResponse,
+    LeftMember, SyncGroup, SyncGroupResponse,
 };
 use machine::kafka::{Code, Group, GroupStep, Identity, KafkaError, Member, Phase};
 use machine::limits::NAME_BYTES_MAX;
@@ -88,15 +87,13 @@ impl Connection {
     }
 
     pub(super) async fn sync_group(&self, request: SyncGroup) -> SyncGroupResponse {
-        let assignment = self.sync(request).await;
-        SyncGroupResponse {
-            throttle_ms: 0,
-            code: Code::of(&assignment),
-            assignment: assignment.unwrap_or_default(),
-        }
+        self.sync(request).await.unwrap_or_else(|error| SyncGroupResponse {
+            code: error.code,
+            ..Default::default()
+        })
     }
 
-    async fn sync(&self, request: SyncGroup) -> Result<Bytes, KafkaError> {
+    async fn sync(&self, request: SyncGroup) -> Result<SyncGroupResponse, KafkaError> {
         self.require_group(&request.group)?;
         let who = identity(request.member, request.instance, request.generation);
         let assigns = |group: &Group| Ok(Some(group.phase == Phase::Assigning && group.leader == who.id));
@@ -107,7 +104,16 @@ impl Connection {
         }
         let assigned = |group: &Group| {
             let member = settled(group, &who)?;
-            Ok((group.phase == Phase::Stable).then(|| member.assignment.clone()))
+            let differs = |presented: &Option<String>, own| presented.as_ref().is_some_and(|it| it != own);
+            if differs(&request.protocol_type, &group.protocol_type) || differs(&request.protocol, &group.protocol) {
+                return Err(Code::INCONSISTENT_GROUP_PROTOCOL);
+            }
+            Ok((group.phase == Phase::Stable).then(|| SyncGroupResponse {
+                protocol_type: Some(group.protocol_type.clone()),
+                protocol: Some(group.protocol.clone()),
+                assignment: member.assignment.clone(),
+                ..Default::default()
+            }))
         };
         self.broker.watch(&request.group, &who.id, assigned).await
     }
@@ -144,7 +150,8 @@ impl Connection {
             };
             match Code::of(&self.step(&request.group, leave).await) {
                 code @ (Code::NONE | Code::UNKNOWN_MEMBER_ID | Code::FENCED_INSTANCE_ID) => {
-                    response.members.push((leaving, code))
+                    let (member, instance) = (leaving.member, leaving.instance);
+                    response.members.push(LeftMember { member, instance, code });
                 }
                 code => {
                     return LeaveGroupResponse {
@@ -181,7 +188,10 @@ fn joined(group: &Group, id: &str) -> JoinGroupResponse {
         });
     JoinGroupResponse {
         generation: group.generation as i32,
+        protocol_type: Some(group.protocol_type.clone()),
         protocol: group.protocol.clone(),
+        // A static leader that has restarted retains the group's assignments.
+        skips_assignment: id == group.leader && group.phase == Phase::Stable,
         leader: group.leader.clone(),
         member: id.to_owned(),
         members: members.collect(),

@@ -1,132 +1,90 @@
-//! Metadata and FindCoordinator: discovery of brokers, partition leaders and group coordinators.
+//! Metadata, FindCoordinator and DescribeCluster: discovery of brokers, partition leaders and coordinators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::wire::BrokerList;
 use environment::timeout;
-use kafka::Header;
 use kafka::messages::{
-    self, Endpoint, FindCoordinator, FindCoordinatorResponse, Metadata, MetadataResponse, Outcome, PartitionMetadata,
-    TopicMetadata,
+    self, DescribeCluster, DescribeClusterResponse, DescribedBroker, FindCoordinator, FindCoordinatorResponse,
+    FoundCoordinator, Metadata, MetadataResponse, MetadataTopic, PartitionMetadata, TopicMetadata,
 };
-use machine::kafka::{Code, Topic, TopicStep};
-use machine::{Catalog, Feature, MemberAttributes, NodeId, Setting};
+use kafka::{Header, Uuid};
+use machine::kafka::{Code, KafkaError, Topic, TopicStep};
+use machine::{Feature, Index, NodeId, Setting};
 
+use super::brokers::{BrokerView, describe, id_of};
 use super::connection::Connection;
-use super::{Broker, distinct};
+use super::topic_ids::{derive, id_of_topic};
+use super::{acls, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 
-/// Returns the members that have a Kafka port, voters first.
-pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberAttributes)> {
-    let members = catalog.voters.iter().chain(&catalog.learners);
-    let described = members.filter_map(|node| Some((*node, catalog.cluster.members.attributes.get(node)?)));
-    described.filter(|(_, attributes)| !attributes.kafka.is_empty())
-}
+/// The leader epoch of every partition, in every cluster.
+///
+/// Clients ignore metadata whose epoch is lower than one that they have seen, and a Raft term decreases in a restore or
+/// a migration. Clients need no epochs here: served records are never truncated, and a quorum confirms the leader in
+/// each response. The value exceeds any term that an earlier release has reported.
+const LEADER_EPOCH: i32 = 1 << 30;
 
-/// Returns the node that leads all partitions and coordinates all groups. This is the cluster's leader or, if the
-/// leader has no Kafka port, the first member that has one.
-pub(super) fn leader_of(catalog: &Catalog, leader: Option<NodeId>) -> Option<NodeId> {
-    let leader = leader.filter(|_| catalog.serves())?;
-    let brokers = || members(catalog).map(|(node, _)| node);
-    brokers().find(|node| *node == leader).or_else(|| brokers().next())
-}
-
-/// Converts a node id to a broker id, or to -1 if there is no node.
-pub(super) fn id_of(node: Option<NodeId>) -> i32 {
-    node.and_then(|node| node.0.try_into().ok()).unwrap_or(-1)
-}
+/// The key types of FindCoordinator.
+const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
+/// The endpoint types of DescribeCluster.
+const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
 
 /// The cluster that clients are sent to.
-enum Destination {
-    Here { leader: Option<NodeId> },
-    Successor(Arc<BrokerList>),
+struct Destination {
+    brokers: BrokerView,
+    /// The topics of the cluster that has taken over, if one has.
+    successor: Option<Arc<BrokerList>>,
 }
 
-fn describe(node: NodeId, address: &str, zone: &str) -> messages::Broker {
-    let (host, port) = address.rsplit_once(':').unwrap_or_default();
-    let endpoint = Endpoint {
-        node: id_of(Some(node)),
-        host: host.trim_matches(['[', ']']).to_owned(),
-        port: port.parse().unwrap_or(-1),
-    };
-    messages::Broker {
-        endpoint,
-        rack: Some(zone.to_owned()).filter(|zone| !zone.is_empty()),
-    }
-}
+/// The partition count and the id of a topic, or the error for a topic that was not found.
+type Found = Result<(u32, Uuid), Code>;
 
-/// Returns the metadata that all partitions share.
-fn partition_template(leader: Option<NodeId>, term: u64, up: &[NodeId], offline: &[NodeId]) -> PartitionMetadata {
-    let ids = |nodes: &[NodeId]| -> Vec<i32> { nodes.iter().map(|node| id_of(Some(*node))).collect() };
-    PartitionMetadata {
-        code: leader.map_or(Code::LEADER_NOT_AVAILABLE, |_| Code::NONE),
-        partition: 0,
-        leader: id_of(leader),
-        leader_epoch: term.try_into().unwrap_or(i32::MAX),
-        replicas: ids(&[up, offline].concat()),
-        in_sync: ids(up),
-        offline: ids(offline),
-    }
-}
-
-/// Describes a topic, given its number of partitions or the error for a topic that was not found.
-fn topic_metadata(name: String, partitions: Result<u32, Code>, template: &PartitionMetadata) -> TopicMetadata {
-    let (code, count) = match partitions {
-        Ok(count) => (Code::NONE, count),
-        Err(_) if !Topic::is_name(&name) => (Code::INVALID_TOPIC_EXCEPTION, 0),
+fn topic_metadata(requested: MetadataTopic, found: Found, brokers: &BrokerView) -> TopicMetadata {
+    let is_invalid = requested.name.as_deref().is_some_and(|name| !Topic::is_name(name));
+    let (code, (count, id)) = match found {
+        Ok(found) => (Code::NONE, found),
+        Err(_) if is_invalid => (Code::INVALID_TOPIC_EXCEPTION, (0, requested.id)),
         // The topic may exist, because this node may be lagging.
-        Err(_) if template.code != Code::NONE => (Code::LEADER_NOT_AVAILABLE, 0),
-        Err(code) => (code, 0),
+        Err(_) if brokers.leader.is_none() => (Code::LEADER_NOT_AVAILABLE, (0, requested.id)),
+        Err(code) => (code, (0, requested.id)),
     };
+    let ids = |brokers: &[messages::Broker]| Vec::from_iter(brokers.iter().map(|broker| broker.endpoint.node));
+    let (live, offline) = (ids(&brokers.live), ids(&brokers.offline));
     let partitions = (0..count).map(|partition| PartitionMetadata {
+        code: brokers.leader.map_or(Code::LEADER_NOT_AVAILABLE, |_| Code::NONE),
         partition,
-        ..template.clone()
+        leader: brokers.leader.unwrap_or(-1),
+        leader_epoch: LEADER_EPOCH,
+        replicas: [&live[..], &offline].concat(),
+        in_sync: live.clone(),
+        offline: offline.clone(),
     });
     TopicMetadata {
         code,
-        name,
+        name: requested.name,
+        id,
         partitions: partitions.collect(),
         ..Default::default()
     }
 }
 
-/// Returns the metadata of the cluster that has taken over, for the named topics or for all of them.
-fn successor_metadata(list: &BrokerList, names: Option<Vec<String>>) -> MetadataResponse {
-    let leader = list.leader.map(NodeId);
-    let nodes: Vec<NodeId> = list.brokers.iter().map(|broker| NodeId(broker.id)).collect();
-    let template = partition_template(leader, list.term, &nodes, &[]);
-    let topic = |name: String| {
-        // The list omits the names with a version suffix.
-        let stream = || list.topics.get(name.rsplit_once(".v")?.0).map(|_| 1);
-        let partitions = list.topics.get(&name).copied().or_else(stream);
-        topic_metadata(name, partitions.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION), &template)
+fn find_in_successor(list: &BrokerList, name: &str) -> Found {
+    let incarnation = Index(list.incarnations.get(name).copied().unwrap_or(0));
+    let listed = list
+        .topics
+        .get(name)
+        .map(|count| (*count, derive(name, incarnation, None)));
+    // The list omits the names with a version suffix.
+    let versioned = || {
+        let (stream, version) = name.rsplit_once(".v")?;
+        list.topics.get(stream)?;
+        Some((1, derive(stream, Index(0), Some(version.parse().ok()?))))
     };
-    let names = names.unwrap_or_else(|| list.topics.keys().cloned().collect());
-    let brokers = list
-        .brokers
-        .iter()
-        .map(|it| describe(NodeId(it.id), &it.address, &it.zone));
-    MetadataResponse {
-        brokers: brokers.collect(),
-        cluster: list.cluster.clone(),
-        controller: id_of(leader),
-        topics: names.into_iter().map(topic).collect(),
-        ..Default::default()
-    }
-}
-
-impl Broker {
-    fn describe(&self, catalog: &Catalog, node: NodeId) -> messages::Broker {
-        let attributes = catalog.member_attributes(node);
-        // The log may not have this node's address yet.
-        let address = if node == self.node {
-            &self.address
-        } else {
-            &attributes.kafka
-        };
-        describe(node, address, &attributes.zone)
-    }
+    listed.or_else(versioned).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
 impl Connection {
@@ -134,25 +92,23 @@ impl Connection {
     /// to finish, which is faster than the retry backoff of most clients.
     async fn destination(&self) -> Destination {
         let broker = &self.broker;
-        let mut found = Destination::Here { leader: None };
+        let mut found = None;
         let search = async {
             loop {
                 let catalog = broker.cluster.catalog();
-                let leader = match catalog.cluster.service.successor() {
+                let (brokers, successor) = match catalog.cluster.service.successor() {
                     Some(fence) => match broker.successor.get(&broker.environment, fence).await {
-                        Ok(list) => {
-                            found = Destination::Successor(list.clone());
-                            list.leader.map(NodeId)
-                        }
+                        Ok(list) => (self.successor_brokers(&list), Some(list)),
                         Err(reason) => return broker.log_rejected(self.transport.peer, &reason),
                     },
-                    None => {
-                        let leader = broker.fresh().await.ok().and_then(|_| broker.leader());
-                        found = Destination::Here { leader };
-                        leader
-                    }
+                    None => (
+                        self.own_brokers(broker.fresh().await.ok().and_then(|_| broker.leader())),
+                        None,
+                    ),
                 };
-                if leader.is_some() {
+                let has_leader = brokers.leader.is_some();
+                found = Some(Destination { brokers, successor });
+                if has_leader {
                     return;
                 }
                 broker.environment.sleep(REROUTE_PAUSE).await;
@@ -160,69 +116,113 @@ impl Connection {
         };
         // After a timeout, the last result is used. It has no leader.
         let _ = timeout(&broker.environment, CATCH_UP_TIME_MAX, search).await;
-        found
+        found.unwrap_or_else(|| Destination {
+            brokers: self.own_brokers(None),
+            successor: None,
+        })
+    }
+
+    /// Returns the successor's brokers on the listener of the same name, or on their main ports if it has none.
+    fn successor_brokers(&self, list: &BrokerList) -> BrokerView {
+        let is_shared = |name: &&String| list.brokers.iter().any(|broker| broker.listeners.contains_key(*name));
+        let listener = self.listener.as_ref().filter(is_shared);
+        let mut view = BrokerView {
+            cluster: list.cluster.clone(),
+            ..BrokerView::default()
+        };
+        for broker in &list.brokers {
+            if let Some(address) = listener.map_or(Some(&broker.address), |name| broker.listeners.get(name)) {
+                let node = NodeId(broker.id);
+                view.leader = view
+                    .leader
+                    .or((Some(broker.id) == list.leader).then(|| id_of(Some(node))));
+                view.live.push(describe(node, address, &broker.zone));
+            }
+        }
+        view
     }
 
     pub(super) async fn metadata(&self, header: &Header, request: Metadata) -> MetadataResponse {
         let broker = &self.broker;
         // Version 0 cannot encode a null topic list, so an empty list requests all topics.
-        let named = request
-            .topics
-            .filter(|topics| header.version > 0 || !topics.is_empty())
-            .map(distinct);
-        let leader = match self.destination().await {
-            Destination::Here { leader } => leader,
-            Destination::Successor(list) => return successor_metadata(&list, named),
-        };
-        let refused = match &named {
-            Some(named) if request.may_create && leader.is_some() => self.create_on_first_use(named).await,
+        let requested = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
+        let requested = requested.map(distinct);
+        let Destination { brokers, successor } = self.destination().await;
+        let may_create = request.may_create && brokers.leader.is_some() && successor.is_none();
+        let refused = match &requested {
+            Some(requested) if may_create => self.create_on_first_use(requested).await,
             Some(_) | None => BTreeMap::new(),
         };
-        let (catalog, silent) = (broker.cluster.catalog(), broker.topics.unresponsive_members());
+        let catalog = broker.cluster.catalog();
         if !catalog.has(Feature::Topics) {
-            broker.log_rejected(
-                self.transport.peer,
-                "Kafka clients require cluster level 2: see seachange level",
-            );
+            let reason = "Kafka clients require cluster level 2: see seachange level";
+            broker.log_rejected(self.transport.peer, reason);
         }
-        let nodes = distinct(members(&catalog).map(|(node, _)| node).chain([broker.node]).collect());
-        let (offline, up): (Vec<NodeId>, Vec<NodeId>) = nodes.iter().partition(|node| silent.contains(node));
-        let template = partition_template(leader, broker.cluster.status().term.0, &up, &offline);
-        let topic = |name: String| {
-            let missing = refused.get(&name).copied().unwrap_or(Code::UNKNOWN_TOPIC_OR_PARTITION);
-            let partitions = catalog.source(&name).map(|source| source.partitions());
-            topic_metadata(name, partitions.ok_or(missing), &template)
+        let find = |name: &str| match &successor {
+            Some(list) => find_in_successor(list, name),
+            None => {
+                let found = catalog
+                    .source(name)
+                    .map(|it| it.partitions())
+                    .zip(id_of_topic(&catalog, name));
+                found.ok_or(refused.get(name).copied().unwrap_or(Code::UNKNOWN_TOPIC_OR_PARTITION))
+            }
         };
-        let names = named.unwrap_or_else(|| catalog.topic_names().into_iter().collect());
+        let topics = requested.unwrap_or_else(|| {
+            let in_successor = successor.as_ref().map(|list| list.topics.keys().cloned().collect());
+            let names = in_successor.unwrap_or_else(|| catalog.topic_names()).into_iter();
+            let listed = names.filter(|name| catalog.lists_topic(self.caller(), name));
+            listed.map(|name| name.as_str().into()).collect()
+        });
+        let topics = topics.into_iter().map(|mut topic| {
+            if topic.id != Uuid::default() && topic.name.as_deref().is_none_or(str::is_empty) {
+                topic.name = broker.topic_names.name(&catalog, topic.id).ok();
+            }
+            let found = topic.name.as_deref().map_or(Err(Code::UNKNOWN_TOPIC_ID), find);
+            let mut described = topic_metadata(topic, found, &brokers);
+            if let Some(name) = described.name.as_deref().filter(|_| request.with_topic_operations) {
+                described.operations = self.authorized_operations(acls::TOPIC, name);
+            }
+            // A name can be null only from version 12 on.
+            described.name = described.name.or((header.version < 12).then(String::new));
+            described
+        });
         MetadataResponse {
-            // Include unresponsive nodes. A client that dropped them from its list could not reconnect if they recover
-            // and this node fails.
-            brokers: nodes.iter().map(|node| broker.describe(&catalog, *node)).collect(),
-            cluster: catalog.cluster.id.name(),
-            controller: id_of(leader),
-            topics: names.into_iter().map(topic).collect(),
+            topics: topics.collect(),
+            operations: self.cluster_operations(request.with_cluster_operations),
+            controller: brokers.leader.unwrap_or(-1),
+            cluster: brokers.cluster,
+            brokers: brokers.live,
             ..Default::default()
         }
     }
 
-    /// Creates unknown topics if automatic creation is enabled. Returns the topics that the client is not authorized to
-    /// create.
-    async fn create_on_first_use(&self, names: &[String]) -> BTreeMap<String, Code> {
+    fn cluster_operations(&self, is_requested: bool) -> i32 {
+        if is_requested {
+            self.authorized_operations(acls::CLUSTER, "")
+        } else {
+            i32::MIN
+        }
+    }
+
+    /// Creates unknown topics if automatic creation is enabled. Returns the topics that the client may not create.
+    async fn create_on_first_use(&self, requested: &[MetadataTopic]) -> BTreeMap<String, Code> {
         let (catalog, mut refused) = (self.broker.cluster.catalog(), BTreeMap::new());
         let partitions = catalog.setting(Setting::TopicAutoPartitions).unwrap_or(0) as u32;
-        for name in names {
+        for name in requested.iter().filter_map(|topic| topic.name.as_ref()) {
             // Reserve an application's name prefix, because a later version may declare a stream with this name.
             let is_applications = name
                 .split_once('.')
                 .is_some_and(|(first, _)| catalog.applications.contains_key(first));
-            if partitions == 0 || is_applications || catalog.source(name).is_some() {
+            if partitions == 0 || is_applications || !Topic::is_name(name) || catalog.source(name).is_some() {
                 continue;
             }
             let create = TopicStep::Create {
                 partitions,
                 configs: BTreeMap::new(),
             };
-            if let code @ Code::TOPIC_AUTHORIZATION_FAILED = Code::of(&self.change_topic(name, create, false).await) {
+            let code = Code::of(&self.change_topic(name, create, false).await);
+            if matches!(code, Code::TOPIC_AUTHORIZATION_FAILED | Code::INVALID_TOPIC_EXCEPTION) {
                 refused.insert(name.clone(), code);
             }
         }
@@ -230,27 +230,60 @@ impl Connection {
     }
 
     pub(super) async fn find_coordinator(&self, request: FindCoordinator) -> FindCoordinatorResponse {
-        let found = if request.is_of_transaction {
-            Err(self.no_transactions())
-        } else {
-            let coordinator = match self.destination().await {
-                Destination::Here { leader } => {
-                    leader.map(|node| self.broker.describe(&self.broker.cluster.catalog(), node))
-                }
-                Destination::Successor(list) => {
-                    let leader = list.brokers.iter().find(|broker| Some(broker.id) == list.leader);
-                    leader.map(|it| describe(NodeId(it.id), &it.address, &it.zone))
-                }
-            };
-            coordinator.ok_or(Code::COORDINATOR_NOT_AVAILABLE.into())
+        let Destination { brokers, successor } = self.destination().await;
+        let found: Result<_, KafkaError> = match (brokers.leader(), request.key_type) {
+            (None, _) => Err(Code::COORDINATOR_NOT_AVAILABLE.into()),
+            (Some(leader), TRANSACTION_KEY) if successor.is_none() => self.require_transactions().map(|()| leader),
+            (Some(leader), GROUP_KEY | TRANSACTION_KEY) => Ok(leader),
+            (Some(_), _) => Err(Code::INVALID_REQUEST.with_reason("only groups and transactions have coordinators")),
         };
-        let endpoint = found.as_ref().map(|broker| broker.endpoint.clone()).unwrap_or_default();
-        let Outcome { code, message } = found.into();
+        let endpoint = found.as_ref().map(|it| it.endpoint.clone()).unwrap_or_default();
+        let outcome = messages::Outcome::from(found);
+        if request.keys.is_empty() {
+            return FindCoordinatorResponse {
+                code: outcome.code,
+                message: outcome.message,
+                endpoint,
+                ..Default::default()
+            };
+        }
+        let coordinators = distinct(request.keys).into_iter().map(|key| FoundCoordinator {
+            key,
+            endpoint: endpoint.clone(),
+            outcome: outcome.clone(),
+        });
         FindCoordinatorResponse {
-            throttle_ms: 0,
-            code,
-            message,
-            endpoint,
+            coordinators: coordinators.collect(),
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn describe_cluster(&self, request: DescribeCluster) -> DescribeClusterResponse {
+        if request.endpoint_type != BROKERS {
+            let code = match request.endpoint_type {
+                CONTROLLERS => Code::MISMATCHED_ENDPOINT_TYPE,
+                _ => Code::UNSUPPORTED_ENDPOINT_TYPE,
+            };
+            return DescribeClusterResponse {
+                outcome: Err::<(), _>(code.with_reason("there are no separate controllers: connect to a broker"))
+                    .into(),
+                ..Default::default()
+            };
+        }
+        let brokers = self.destination().await.brokers;
+        let offline = brokers.offline.into_iter().filter(|_| request.with_fenced);
+        let all = (brokers.live.into_iter().map(|it| (it, false))).chain(offline.map(|it| (it, true)));
+        let described = all.map(|(broker, is_fenced)| DescribedBroker {
+            endpoint: broker.endpoint,
+            rack: broker.rack,
+            is_fenced,
+        });
+        DescribeClusterResponse {
+            cluster: brokers.cluster,
+            controller: brokers.leader.unwrap_or(-1),
+            brokers: described.collect(),
+            operations: self.cluster_operations(request.with_operations),
+            ..Default::default()
         }
     }
 }

@@ -1,11 +1,12 @@
-//! The Kafka broker interface of a node. The cluster's leader leads all partitions and coordinates all consumer groups.
-//! Every node serves fetches.
+//! The Kafka broker interface of a node. The cluster's leader leads all partitions and coordinates all consumer groups
+//! and transactions. Every node serves fetches.
 //!
 //! [`connection`] reads requests and dispatches each to the handler for its API. Writes reach the log through
 //! [`batcher`].
 
 mod acls;
 mod batcher;
+mod brokers;
 mod configs;
 mod connection;
 mod coordinator;
@@ -13,6 +14,7 @@ mod fetch;
 mod fetch_session;
 pub(crate) mod group_routes;
 mod groups;
+mod log_dirs;
 mod membership;
 mod metadata;
 mod offsets;
@@ -21,9 +23,14 @@ mod produce;
 pub(crate) mod producer_ids;
 pub(crate) mod redirect;
 mod sasl;
+mod topic_ids;
 pub(crate) mod topic_routes;
 mod topics;
+mod transaction_lists;
+mod transactions;
+mod versions;
 
+use std::borrow::Borrow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,19 +38,21 @@ use std::time::Duration;
 use environment::metrics::Rarely;
 use environment::{BoxFuture, Environment, Stream, timeout};
 use kafka::messages::ByTopic;
-use machine::kafka::{Code, KafkaError};
+use machine::kafka::{Code, KafkaError, Listeners};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
 use self::coordinator::Coordinator;
 use self::redirect::SuccessorBrokers;
+use self::topic_ids::TopicNames;
 use crate::authenticator::{Authenticator, TransportInfo};
-use crate::limits::{CATCH_UP_TIME_MAX, Limits};
+use crate::limits::{CATCH_UP_TIME_MAX, Limits, REROUTE_PAUSE};
 use crate::routing::access_cutover;
 use crate::server::connection::KafkaBackend;
 use crate::server::error::ConnectionError;
-use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
+use crate::service::Api;
+use crate::telemetry::KafkaMetrics;
 use batcher::Batcher;
 
 /// The minimum interval between log messages about rejected clients.
@@ -60,42 +69,54 @@ pub(crate) struct Broker {
     /// The `HOST:PORT` that is advertised to clients.
     address: String,
     limits: Limits,
+    listeners: Listeners,
+    metrics: Arc<KafkaMetrics>,
+    topic_names: TopicNames,
     stopping: Stop,
     batcher: Batcher,
     coordinator: Coordinator,
     successor: SuccessorBrokers,
+    /// Each kind of message has its own limit, so that one noisy client does not hide the others.
     rejection_log: Rarely,
+    closure_log: Rarely,
+    unsupported_log: Rarely,
 }
 
 impl Broker {
-    pub fn start(
-        server: &Server,
-        cluster: Arc<dyn Cluster>,
-        topics: Arc<dyn Topics>,
-        authenticator: Arc<Authenticator>,
-        workers: Arc<Workers>,
-        address: String,
-    ) -> Arc<Broker> {
-        let environment = &server.environment;
-        let (batcher, waiting) = Batcher::new(server.limits.held_bytes_max);
+    /// Starts the background tasks. `address` and `listeners` are the advertised addresses of the node's ports.
+    pub fn start(api: &Api, topics: Arc<dyn Topics>, address: String, listeners: Listeners) -> Arc<Broker> {
+        let environment = &api.environment;
+        let (batcher, waiting) = Batcher::new(api.limits.held_bytes_max);
         let broker = Arc::new(Broker {
             environment: environment.clone(),
-            node: cluster.status().node,
-            cluster,
+            node: api.cluster.status().node,
+            cluster: api.cluster.clone(),
             topics,
-            authenticator,
-            workers,
+            authenticator: api.authenticator.clone(),
+            workers: api.workers.clone(),
             address,
-            limits: server.limits.clone(),
-            stopping: server.stopping.clone(),
+            limits: api.limits.clone(),
+            listeners,
+            metrics: api.kafka_metrics.clone(),
+            topic_names: TopicNames::default(),
+            stopping: api.stopping.clone(),
             batcher,
             coordinator: Coordinator::default(),
             successor: SuccessorBrokers::default(),
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
+            closure_log: Rarely::every(REJECTION_LOG_INTERVAL),
+            unsupported_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });
         environment.spawn("kafka-packer", batcher::run(broker.clone(), waiting));
         environment.spawn("kafka-coordinator", coordinator::run(broker.clone()));
+        environment.spawn("kafka-brokers", brokers::run(broker.clone()));
         broker
+    }
+
+    /// Returns the handler of the connections to an additional listener, or to the main port.
+    pub fn backend(self: &Arc<Self>, listener: Option<String>) -> Arc<dyn KafkaBackend> {
+        let broker = self.clone();
+        Arc::new(Backend { broker, listener })
     }
 
     /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
@@ -106,7 +127,7 @@ impl Broker {
     }
 
     fn leader(&self) -> Option<NodeId> {
-        metadata::leader_of(&self.cluster.catalog(), self.cluster.status().leader)
+        brokers::leader_of(&self.cluster.catalog(), self.cluster.status().leader)
     }
 
     /// Returns whether another cluster has taken over this cluster's clients.
@@ -125,6 +146,22 @@ impl Broker {
         match fresh {
             Ok(Ok(_)) if catalog.serves() => Ok(catalog),
             Ok(_) | Err(_) => Err(Code::NOT_LEADER_OR_FOLLOWER.into()),
+        }
+    }
+
+    /// Like [`Broker::fresh`], but waits for an election to finish. The error is the one that admin clients retry.
+    async fn fresh_for_admin(&self) -> Result<Arc<Catalog>, KafkaError> {
+        let deadline = self.environment.clock.now() + CATCH_UP_TIME_MAX;
+        loop {
+            match self.fresh().await {
+                Ok(catalog) => return Ok(catalog),
+                Err(_) if self.has_successor() || self.environment.clock.now() >= deadline => {
+                    return Err(
+                        Code::NOT_CONTROLLER.with_reason("the cluster has no leader, or is not serving clients")
+                    );
+                }
+                Err(_) => self.environment.sleep(REROUTE_PAUSE).await,
+            }
         }
     }
 
@@ -161,20 +198,40 @@ impl Broker {
     }
 }
 
-impl KafkaBackend for Broker {
+/// A broker, as one of its listeners serves it.
+struct Backend {
+    broker: Arc<Broker>,
+    listener: Option<String>,
+}
+
+impl KafkaBackend for Backend {
     fn serve(
         self: Arc<Self>,
         stream: Box<dyn Stream>,
         transport: TransportInfo,
     ) -> BoxFuture<'static, Result<(), ConnectionError>> {
-        Box::pin(async move { connection::serve(&self, stream, transport).await })
+        Box::pin(async move { connection::serve(&self.broker, self.listener.clone(), stream, transport).await })
     }
 
     fn log_closed(&self, peer: SocketAddr, reason: &str) {
-        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+        if let Some(also) = self.broker.closure_log.happened(self.broker.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
         }
     }
+}
+
+/// Lets the other tasks of this thread run.
+async fn yield_now() {
+    let mut has_waited = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            std::task::Poll::Ready(())
+        } else {
+            context.waker().wake_by_ref();
+            std::task::Poll::Pending
+        }
+    })
+    .await;
 }
 
 /// Maps each partition of each topic, preserving the order.
@@ -187,9 +244,12 @@ fn map_partitions<A, B>(topics: ByTopic<A>, mut response: impl FnMut(&str, A) ->
 }
 
 /// Adds a partition to a response.
-fn add<T>(topics: &mut ByTopic<T>, topic: &str, partition: T) {
+fn add<K, T>(topics: &mut Vec<(K::Owned, Vec<T>)>, topic: &K, partition: T)
+where
+    K: ToOwned + PartialEq + ?Sized,
+{
     match topics.last_mut() {
-        Some((last, partitions)) if last == topic => partitions.push(partition),
+        Some((last, partitions)) if K::Owned::borrow(last) == topic => partitions.push(partition),
         Some(_) | None => topics.push((topic.to_owned(), vec![partition])),
     }
 }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka::limits::OFFSET_METADATA_BYTES_MAX;
 use kafka::messages::{
-    ByTopic, GroupOffset, OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse, OffsetFetch,
-    OffsetFetchResponse, Subscription,
+    ByTopic, GroupOffset, GroupOffsets, GroupQuery, OffsetCommit, OffsetCommitResponse, OffsetDelete,
+    OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse, Subscription,
 };
-use kafka::{Reader, Wire};
+use kafka::{Reader, Version, Wire};
 use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError, group_permission};
 use machine::{Catalog, Consumers, Offset};
 
@@ -18,7 +18,7 @@ use super::membership::identity;
 use super::{add, map_partitions};
 
 /// A partition with the offset and metadata to store for it, or with the error that prevents the update.
-type OffsetUpdate = (u32, Result<(Option<Offset>, String), Code>);
+pub(super) type OffsetUpdate = (u32, Result<(Option<Offset>, String), Code>);
 
 impl Connection {
     pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
@@ -69,7 +69,7 @@ impl Connection {
         let group = self.broker.group(name).ok_or(Code::GROUP_ID_NOT_FOUND)?;
         let mut topics = BTreeSet::new();
         for (_, bytes) in group.members.values().flat_map(|member| &member.protocols) {
-            let subscription = Subscription::read(&mut Reader::new(bytes.clone()), 0).ok();
+            let subscription = Subscription::read(&mut Reader::new(bytes.clone()), Version::FIXED).ok();
             let subscription = subscription.filter(|_| group.protocol_type == "consumer");
             topics.extend(subscription.ok_or(Code::NON_EMPTY_GROUP)?.topics);
         }
@@ -78,6 +78,23 @@ impl Connection {
 
     /// Validates the offset updates and commits the valid ones in a single operation.
     async fn commit(&self, group: &str, by: Option<Identity>, update: ByTopic<OffsetUpdate>) -> ByTopic<(u32, Code)> {
+        let (checked, offsets) = self.check_offsets(group, update).await;
+        if offsets.is_empty() {
+            return checked;
+        }
+        if let Some(by) = &by {
+            self.broker.record_heartbeat(group, &by.id);
+        }
+        let done = self.step(group, GroupStep::Commit { by, offsets }).await;
+        with_outcome(checked, Code::of(&done))
+    }
+
+    /// Returns the result of validating each offset update, and the valid updates.
+    pub(super) async fn check_offsets(
+        &self,
+        group: &str,
+        update: ByTopic<OffsetUpdate>,
+    ) -> (ByTopic<(u32, Code)>, Vec<Committed>) {
         let authorized = self.require_group(group).and(self.broker.ensure_coordinator().await);
         let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
         let checked = map_partitions(update, |topic, (partition, update)| {
@@ -95,53 +112,85 @@ impl Connection {
             });
             (partition, Code::of(&checked))
         });
-        if offsets.is_empty() {
-            return checked;
-        }
-        if let Some(by) = &by {
-            self.broker.record_heartbeat(group, &by.id);
-        }
-        let done = Code::of(&self.step(group, GroupStep::Commit { by, offsets }).await);
-        map_partitions(checked, |_, (partition, code)| {
-            (partition, if code == Code::NONE { done } else { code })
-        })
+        (checked, offsets)
     }
 
-    /// Returns a group's committed offsets. Any client with the `See` right can read the offsets, but their metadata
+    /// Returns the committed offsets of groups. Any client with the `See` right can read the offsets, but their metadata
     /// requires access to the group.
     pub(super) async fn offset_fetch(&self, request: OffsetFetch) -> OffsetFetchResponse {
-        let (broker, name) = (&self.broker, &request.group);
-        let code = Code::of(&broker.fresh().await.map_err(as_coordinator));
+        let code = Code::of(&self.broker.fresh().await.map_err(as_coordinator));
+        let fetch = |query| self.offsets_of(query, request.requires_stable, code);
+        if request.groups.is_empty() {
+            let query = GroupQuery {
+                group: request.group,
+                topics: request.topics,
+                ..GroupQuery::default()
+            };
+            return OffsetFetchResponse {
+                topics: fetch(query).topics,
+                code,
+                ..Default::default()
+            };
+        }
+        let (mut seen, mut response) = (BTreeSet::new(), OffsetFetchResponse::default());
+        let clock = &self.broker.environment.clock;
+        let deadline = clock.now() + self.broker.limits.request_time_max;
+        for query in request.groups.into_iter().filter(|it| seen.insert(it.group.clone())) {
+            // A small request can name many groups, and each lookup visits every partition that has offsets.
+            super::yield_now().await;
+            response.groups.push(if clock.now() <= deadline {
+                fetch(query)
+            } else {
+                GroupOffsets {
+                    group: query.group,
+                    topics: Vec::new(),
+                    code: Code::COORDINATOR_LOAD_IN_PROGRESS,
+                }
+            });
+        }
+        response
+    }
+
+    fn offsets_of(&self, query: GroupQuery, requires_stable: bool, code: Code) -> GroupOffsets {
+        let (broker, name) = (&self.broker, &query.group);
+        // Read the open transactions first. If one of them commits in the meantime, the offsets then include it.
+        let open = broker.topics.state().1.open_transactions;
+        let staged = open.values().filter(|_| requires_stable);
+        let staged = staged.filter_map(|transaction| transaction.offsets.get(name)).flatten();
+        let unstable: BTreeSet<_> = staged.map(|it| (it.topic.as_str(), it.partition)).collect();
         let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
         let permission = group_permission(name);
         let may_read = |_: &_| broker.authenticator.is_still_allowed(&self.client, &permission);
         let group = broker.group(name).filter(may_read);
         let mut metadata: BTreeMap<_, _> = group.map(|group| group.metadata.clone()).unwrap_or_default();
-        let requested = request
-            .topics
-            .unwrap_or_else(|| committed_in(&catalog, &consumers, name));
+        let requested = query.topics.unwrap_or_else(|| committed_in(&catalog, &consumers, name));
         let topics = map_partitions(requested, |topic, partition| {
-            let stream = find(&catalog, topic, partition)
-                .map(|(_, stream)| stream)
-                .unwrap_or_default();
-            let offset = consumers
-                .get(&stream, name)
-                .filter(|_| code == Code::NONE)
-                .map_or(-1, |consumer| consumer.offset.0 as i64);
-            GroupOffset {
+            let mut found = GroupOffset {
                 partition,
-                offset,
-                metadata: metadata.remove(&stream).unwrap_or_default(),
                 code,
                 ..Default::default()
+            };
+            if code == Code::NONE && unstable.contains(&(topic, partition)) {
+                found.code = Code::UNSTABLE_OFFSET_COMMIT;
+            } else if let (Code::NONE, Ok((_, stream))) = (code, find(&catalog, topic, partition)) {
+                found.offset = consumers.get(&stream, name).map_or(-1, |it| it.offset.0 as i64);
+                found.metadata = metadata.remove(&stream).unwrap_or_default();
             }
+            found
         });
-        OffsetFetchResponse {
-            throttle_ms: 0,
+        GroupOffsets {
+            group: query.group,
             topics,
             code,
         }
     }
+}
+
+/// Gives the partitions that passed validation the outcome of the operation.
+pub(super) fn with_outcome(checked: ByTopic<(u32, Code)>, outcome: Code) -> ByTopic<(u32, Code)> {
+    map_partitions(checked, |_, (partition, code)| {
+        (partition, if code == Code::NONE { outcome } else { code })
+    })
 }
 
 /// Returns the partitions in which `group` has a committed offset.

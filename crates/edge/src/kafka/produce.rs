@@ -9,161 +9,196 @@ use kafka::batch::Batch;
 use kafka::compression::Budget;
 use kafka::limits::COMMANDS_MAX;
 use kafka::messages::{self, Outcome, ProduceResponse, Produced};
-use machine::kafka::{Code, Config, KafkaError, Operation, Produce, ProducePayload, Record, Sequenced, Source, Topic};
-use machine::{Action, Right, TimeMs};
+use machine::kafka::{
+    Code, Config, KafkaError, Operation, Produce, ProducePayload, Record, Sequenced, Source, Topic, TransactionStep,
+};
+use machine::{Action, Catalog, Feature, Right, TimeMs};
 
 use super::batcher::{Queued, await_result};
 use super::connection::{Connection, Response, find};
-use super::{add, flat};
+use super::{add, yield_now};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 use crate::server::error::ConnectionError;
+use crate::telemetry::Volume;
+
+/// The first version of Produce that adds a partition to the transaction.
+const ADDS_PARTITION_SINCE: i16 = 12;
+/// The largest batch that a node of release 0.2.0 can decompress.
+const RELEASED_DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+/// The state that the batches of one request share.
+struct RequestContext {
+    transactional_id: Option<String>,
+    version: i16,
+    /// The worker time that the request may still use.
+    time_left: Duration,
+}
+
+/// A batch whose result is not known yet.
+#[derive(Default)]
+struct PendingBatch {
+    produced: Produced,
+    topic: String,
+    volume: Volume,
+}
 
 impl Connection {
-    /// Returns the error for transactional requests. Its code is the closest match among those that all clients treat
-    /// as fatal. The reason is also logged, because the Java client does not display it.
-    pub(super) fn no_transactions(&self) -> KafkaError {
-        let reason = "transactions are not supported: remove transactional.id; idempotent producers are supported";
-        self.broker.log_rejected(self.transport.peer, reason);
-        Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.with_reason(reason)
-    }
-
     /// Queues the request's batches. The response waits until they are committed and applied, even with `acks=1`.
     pub(super) async fn produce(&self, header: Header, request: messages::Produce) -> Response {
+        let broker = self.broker.clone();
         let clock = &self.broker.environment.clock;
-        let (mut queued, deadline) = (Vec::new(), clock.now() + self.broker.limits.hold_max);
-        let mut time_left = DECOMPRESSION_TIME_MAX;
-        for (topic, (partition, batch)) in flat(&request.topics) {
-            if !queued.is_empty() {
-                // Yield, because small batches are validated on this thread and a request can contain thousands.
-                yield_now().await;
+        let (mut queued, deadline) = (Vec::new(), clock.now() + broker.limits.hold_max);
+        let mut context = RequestContext {
+            transactional_id: request.transactional_id.filter(|id| !id.is_empty()),
+            version: header.version,
+            time_left: DECOMPRESSION_TIME_MAX,
+        };
+        for (topic, partitions) in request.topics {
+            let name = broker.topic_names.resolve(&broker.cluster.catalog(), &topic);
+            for (partition, batch) in partitions {
+                if !queued.is_empty() {
+                    // Yield, because small batches are validated on this thread and a request can contain thousands.
+                    yield_now().await;
+                }
+                let mut pending = PendingBatch::default();
+                pending.produced.partition = partition;
+                let result = match (&name, request.acks) {
+                    _ if clock.now() > deadline => Err(Code::REQUEST_TIMED_OUT.into()),
+                    (Ok(name), -1..=1) => self.queue(name, batch, &mut pending, &mut context).await,
+                    (Ok(_), _) => Err(Code::INVALID_REQUIRED_ACKS.into()),
+                    (Err(code), _) => Err((*code).into()),
+                };
+                add(&mut queued, &topic, (pending, result));
             }
-            let mut produced = Produced {
-                partition: *partition,
-                ..Default::default()
-            };
-            let answer = match request.acks {
-                _ if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) => Err(self.no_transactions()),
-                _ if clock.now() > deadline => Err(Code::REQUEST_TIMED_OUT.into()),
-                -1..=1 => self.queue(topic, batch.clone(), &mut produced, &mut time_left).await,
-                _ => Err(Code::INVALID_REQUIRED_ACKS.into()),
-            };
-            add(&mut queued, topic, (produced, answer));
         }
         let expects_response = request.acks != 0;
         Box::pin(async move {
             let mut response = ProduceResponse::default();
             for (topic, partitions) in queued {
-                for (produced, queued) in partitions {
-                    let answer = await_result(queued).await;
-                    let base = answer.as_ref().map_or(-1, |base| *base as i64);
-                    let Outcome { code, message } = answer.into();
-                    if code != Code::NONE && !expects_response {
+                let mut results = Vec::with_capacity(partitions.len());
+                for (pending, queued) in partitions {
+                    let result = await_result(queued).await;
+                    let base = result.as_ref().map_or(-1, |base| *base as i64);
+                    let Outcome { code, message } = result.into();
+                    if code == Code::NONE {
+                        broker.metrics.count_produced(&pending.topic, pending.volume);
+                    } else if !expects_response {
                         // With `acks=0`, closing the connection is the only way to make the client rediscover the
                         // leader.
+                        broker.metrics.count_error("Produce", code);
                         let reason = format!("a batch with acks=0 was rejected with error {}", code.0);
                         return Err(ConnectionError::Protocol(reason));
                     }
-                    add(
-                        &mut response.topics,
-                        &topic,
-                        Produced {
-                            code,
-                            base,
-                            message,
-                            ..produced
-                        },
-                    );
+                    results.push(Produced {
+                        code,
+                        base,
+                        message,
+                        ..pending.produced
+                    });
                 }
+                response.topics.push((topic, results));
             }
             Ok(if expects_response {
-                header.response_frame(&response)
+                broker.respond(&header, &response)
             } else {
                 Vec::new()
             })
         })
     }
 
-    /// Checks and queues one batch. `time_left` is the worker time that the request may still use.
-    async fn queue(&self, name: &str, batch: Bytes, produced: &mut Produced, time_left: &mut Duration) -> Queued {
-        let (broker, partition) = (&self.broker, produced.partition);
+    /// Checks and queues one batch.
+    async fn queue(
+        &self,
+        name: &str,
+        batch: Bytes,
+        pending: &mut PendingBatch,
+        context: &mut RequestContext,
+    ) -> Queued {
+        let (broker, partition) = (&self.broker, pending.produced.partition);
         let catalog = broker.cluster.catalog();
         let (source, stream) = find(&catalog, name, partition)?;
         let (topic, permission, needs_records) = match source {
             Source::Plain(topic) => (topic, Action::with(Right::Produce, name), topic.is_compacted()),
             Source::Commands { application } => (&Topic::default(), Action::with(Right::Send, application), true),
             Source::Stream { .. } => {
-                let reason = format!("only its application can write to {name}: send commands to APP.commands.in");
+                let reason = format!(
+                    "{name} is a stream that only the cluster writes to: send commands to APP.commands.in, or create a \
+                     topic"
+                );
                 return Err(Code::INVALID_TOPIC_EXCEPTION.with_reason(reason));
             }
         };
         self.require(&permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
-        let now = TimeMs(broker.environment.clock.wall_ms());
+        let (now, bytes) = (TimeMs(broker.environment.clock.wall_ms()), batch.len() as u64);
         let checked = if Batch::is_compressed(&batch) || batch.len() > INLINE_BYTES_MAX {
             let topic = topic.clone();
-            let checking = broker.workers.run_within(time_left, move |is_expired| {
+            let checking = broker.workers.run_within(&mut context.time_left, move |is_expired| {
                 check(batch, &topic, needs_records, now, Budget::for_client(is_expired))
             });
-            checking.await
+            checking.await?
         } else {
-            check(batch, topic, needs_records, now, Budget::for_client(&|| false))
+            check(batch, topic, needs_records, now, Budget::for_client(&|| false))?
         };
-        let Checked {
-            sequenced,
-            load,
-            is_append_time,
-        } = checked?;
-        if let (Source::Commands { application }, ProducePayload::Records { records }) = (source, &load) {
-            if records.len() > COMMANDS_MAX {
-                return Err(
-                    Code::MESSAGE_TOO_LARGE.with_reason(format!("a batch can contain at most {COMMANDS_MAX} commands"))
-                );
-            }
-            let caller = self.client.principal.caller.as_ref();
-            let permissions = records.iter().filter_map(|record| {
-                let payload = record.value.as_deref().unwrap_or_default();
-                Some(catalog.permission_to_send(caller, application, record.command()?, payload))
-            });
-            for permission in permissions.collect::<BTreeSet<_>>() {
-                self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
-            }
-            // Each command counts as one request against the client's quota.
-            let permit = broker
-                .authenticator
-                .quotas
-                .acquire(&self.client, records.len() - 1, 0, &catalog)
-                .await;
-            permit.map_err(|refusal| Code::REQUEST_TIMED_OUT.with_reason(refusal.0.detail))?;
+        if checked.decompressed_bytes > RELEASED_DECOMPRESSED_BYTES_MAX && !catalog.has(Feature::LargeBatches) {
+            let reason = "below cluster level 3, a batch can have at most 16 MiB after decompression";
+            return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
-        produced.start = broker.topics.extent(&stream).start.0 as i64;
-        produced.append_time_ms = if is_append_time { now.0 as i64 } else { -1 };
+        if let (Source::Commands { application }, ProducePayload::Records { records }) = (source, &checked.load) {
+            self.admit_commands(&catalog, application, records).await?;
+        }
+        pending.produced.start = broker.topics.extent(&stream).start.0 as i64;
+        pending.produced.append_time_ms = if checked.is_append_time { now.0 as i64 } else { -1 };
+        let records = checked.count.into();
+        (pending.topic, pending.volume) = (name.to_owned(), Volume { records, bytes });
         let produce = Produce {
             topic: name.to_owned(),
             partition,
-            sequenced,
-            load,
+            sequenced: checked.sequenced,
+            load: checked.load,
         };
-        broker.batcher.queue(self.request(Operation::Produce { produce })).await
-    }
-}
-
-async fn yield_now() {
-    let mut has_waited = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_waited, true) {
-            std::task::Poll::Ready(())
+        let operation = if checked.is_transactional {
+            self.require_transactions()?;
+            let missing = || Code::INVALID_RECORD.with_reason("a transactional batch needs a transactional id");
+            let adds = context.version >= ADDS_PARTITION_SINCE;
+            Operation::Transaction {
+                id: context.transactional_id.clone().ok_or_else(missing)?,
+                step: TransactionStep::Produce { produce, adds },
+            }
         } else {
-            context.waker().wake_by_ref();
-            std::task::Poll::Pending
+            Operation::Produce { produce }
+        };
+        broker.queue(self.request(operation)).await
+    }
+
+    /// Authorizes a batch of commands, and counts them against the client's quota.
+    async fn admit_commands(&self, catalog: &Catalog, application: &str, records: &[Record]) -> Result<(), KafkaError> {
+        if records.len() > COMMANDS_MAX {
+            let reason = format!("a batch can contain at most {COMMANDS_MAX} commands");
+            return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
-    })
-    .await;
+        let permissions = records.iter().filter_map(|record| {
+            let payload = record.value.as_deref().unwrap_or_default();
+            Some(catalog.permission_to_send(self.caller(), application, record.command()?, payload))
+        });
+        for permission in permissions.collect::<BTreeSet<_>>() {
+            self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        }
+        // The request itself has already been counted.
+        let quotas = &self.broker.authenticator.quotas;
+        let permit = quotas.acquire(&self.client, records.len() - 1, 0, catalog).await;
+        permit.map_err(|refusal| Code::REQUEST_TIMED_OUT.with_reason(refusal.0.detail))?;
+        Ok(())
+    }
 }
 
 /// A validated batch, in the form in which it is written to the log.
 struct Checked {
     sequenced: Option<Sequenced>,
     load: ProducePayload,
+    count: u32,
+    decompressed_bytes: usize,
     is_append_time: bool,
+    is_transactional: bool,
 }
 
 fn check(
@@ -188,17 +223,23 @@ fn check(
         return Err(Code::INVALID_RECORD.with_reason("a request must contain exactly one batch per partition"));
     }
     // Assign a timestamp to records that have none. Otherwise retention would treat them as expired.
-    let created = batch
-        .check()?
-        .filter(|_| topic.text(Config::TIMESTAMP_TYPE) == Config::TIMESTAMP_TYPE.default);
+    let created = batch.check()?.filter(|_| !topic.uses_append_time());
     let (latest, is_append_time) = (created.unwrap_or(now), created.is_none());
-    let ahead_ms = latest.0.saturating_sub(now.0);
-    if let Some(limit) = topic.number(Config::AHEAD_MS).filter(|limit| ahead_ms > *limit) {
-        let reason = format!(
-            "a timestamp is {ahead_ms} ms ahead of the node's clock, but {} is {limit}",
-            Config::AHEAD_MS.name
-        );
-        return Err(Code::INVALID_TIMESTAMP.with_reason(reason));
+    check_skew(topic, Config::AHEAD_MS, "ahead of", || {
+        Ok(latest.0.saturating_sub(now.0))
+    })?;
+    if !is_append_time {
+        let earliest = || {
+            Ok(batch
+                .times()?
+                .into_iter()
+                .map(|(_, time)| time.0)
+                .min()
+                .unwrap_or(now.0))
+        };
+        check_skew(topic, Config::BEHIND_MS, "behind", || {
+            earliest().map(|it: u64| now.0.saturating_sub(it))
+        })?;
     }
     let stamped = |(_, record): (_, Record)| Record {
         time: if is_append_time { now } else { record.time },
@@ -217,6 +258,30 @@ fn check(
     Ok(Checked {
         sequenced: batch.sequenced(),
         load,
+        count: batch.count(),
+        decompressed_bytes: batch.decompressed_bytes(),
         is_append_time,
+        is_transactional: batch.is_transactional(),
     })
+}
+
+/// Checks how far a batch's timestamps are from the node's clock in one direction, if the topic limits that.
+fn check_skew(
+    topic: &Topic,
+    config: Config,
+    direction: &str,
+    skew_ms: impl FnOnce() -> Result<u64, KafkaError>,
+) -> Result<(), KafkaError> {
+    let limits = [config, Config::SKEW_MS].map(|config| (topic.number(config).unwrap_or(u64::MAX), config.name));
+    let (limit, name) = limits[0].min(limits[1]);
+    if limit >= i64::MAX as u64 {
+        return Ok(());
+    }
+    match skew_ms()? {
+        skew_ms if skew_ms > limit => {
+            let reason = format!("a timestamp is {skew_ms} ms {direction} the node's clock, but {name} is {limit}");
+            Err(Code::INVALID_TIMESTAMP.with_reason(reason))
+        }
+        _ => Ok(()),
+    }
 }

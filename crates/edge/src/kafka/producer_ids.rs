@@ -1,17 +1,19 @@
-//! InitProducerId: allocates the ids of idempotent producers.
+//! InitProducerId: allocates the ids and epochs of idempotent and transactional producers.
 //!
 //! A producer without a transactional id sends the request to any broker to which it is connected, usually its bootstrap
 //! server, and no response can redirect it. A cluster that has handed over therefore obtains the id from its successor.
 
 use axum::extract::Request;
 use client::wire;
+use kafka::Header;
 use kafka::messages::{InitProducerId, InitProducerIdResponse};
-use machine::kafka::{Code, KafkaError, Operation, OperationResult};
+use machine::kafka::{Code, KafkaError, Operation, OperationResult, ProducerEpoch, TransactionStep};
 use machine::log::codec::Codec;
 use machine::{Action, Body, Caller, Decision, Fence, Right};
 
 use super::connection::Connection;
 use super::redirect::successor_client;
+use super::transactions::{code_for, epoch_of, wire_producer};
 use crate::codes::ApiError;
 use crate::http::error_sets::{WRITE, problems};
 use crate::service::Api;
@@ -21,17 +23,32 @@ problems!(Problems: WRITE);
 /// The only error after which all clients simply repeat the request. After `NOT_COORDINATOR` or
 /// `COORDINATOR_NOT_AVAILABLE`, the Java client looks up the coordinator of a transactional id that it does not have.
 const RETRY: Code = Code::COORDINATOR_LOAD_IN_PROGRESS;
+/// The first version in which clients know `PRODUCER_FENCED`.
+const FENCED_SINCE: i16 = 4;
 
 impl Connection {
-    pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
-        let id = match request.transactional_id {
-            Some(id) if !id.is_empty() => Err(self.no_transactions()),
-            Some(_) | None => self.new_producer().await.map_err(as_retry),
+    pub(super) async fn init_producer_id(&self, header: &Header, request: InitProducerId) -> InitProducerIdResponse {
+        let (code, producer) = match request.transactional_id.filter(|id| !id.is_empty()) {
+            Some(id) => {
+                let step = TransactionStep::Init {
+                    timeout_ms: request.timeout_ms.try_into().unwrap_or(0),
+                    current: (request.current.id >= 0).then(|| epoch_of(&request.current)),
+                };
+                let result = self.step_transaction(id, step).await;
+                let code = code_for(&result, header.version >= FENCED_SINCE);
+                (code, result.map(ProducerEpoch::from_result))
+            }
+            None => {
+                let result = self.new_producer().await.map_err(as_retry);
+                (Code::of(&result), result.map(|id| ProducerEpoch { id, epoch: 0 }))
+            }
         };
+        let producer = producer.map(wire_producer).unwrap_or_default();
         InitProducerIdResponse {
-            code: Code::of(&id),
-            producer: id.map_or(-1, |id| id as i64),
-            ..Default::default()
+            throttle_ms: 0,
+            code,
+            producer: producer.id,
+            epoch: producer.epoch,
         }
     }
 

@@ -2,10 +2,6 @@
 //!
 //! Metadata and FindCoordinator name the successor's brokers, and InitProducerId returns an id from the successor. Other
 //! requests fail with errors that make clients repeat the lookups.
-//!
-//! The successor's leader epochs can be lower than this cluster's. The Java client and librdkafka ignore the epochs in
-//! Metadata versions below 9, so support for that version requires epochs that continue across a takeover. franz-go
-//! accepts a lower epoch after it has ignored five responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +12,9 @@ use client::{Admin, Options};
 use environment::channel::Mutex;
 use environment::{Environment, Instant};
 use kafka::Request;
-use machine::{Feature, Fence};
+use machine::{Feature, Fence, NodeId};
 
-use super::metadata::{leader_of, members};
+use super::brokers::{leader_of, members};
 use crate::codes::ApiError;
 use crate::http::error_sets::CatalogProblems;
 use crate::limits::{OTHER_CLUSTER_TIME_MAX, REROUTE_PAUSE};
@@ -38,21 +34,30 @@ const LINGER_TIME: Duration = Duration::from_millis(500);
 )]
 pub(crate) async fn brokers(api: Api) -> Result<Json<BrokerList>, ApiError> {
     let ((index, catalog), status) = (api.fresh_catalog().await?, api.cluster.status());
+    let known = api
+        .topics
+        .as_ref()
+        .map(|topics| topics.state().1.brokers)
+        .unwrap_or_default();
     let mut list = BrokerList::default();
-    (list.index, list.cluster, list.term) = (index.0, catalog.cluster.id.name(), status.term.0);
+    (list.index, list.cluster) = (index.0, catalog.cluster.id.name());
     if !catalog.has(Feature::VerifiedMigrations) {
         return Ok(Json(list));
     }
     list.leader = leader_of(&catalog, status.leader).map(|node| node.0);
-    for (node, attributes) in members(&catalog) {
+    let is_live = |node: NodeId| Some(node.0) == list.leader || !known.offline.contains(&node);
+    for (node, attributes) in Vec::from_iter(members(&catalog).filter(|(node, _)| is_live(*node))) {
         let mut broker = BrokerRecord::default();
         (broker.id, broker.address, broker.zone) = (node.0, attributes.kafka.clone(), attributes.zone.clone());
+        broker.listeners = known.listeners.get(&node).cloned().unwrap_or_default();
         list.brokers.push(broker);
     }
     for name in catalog.topic_names() {
         let partitions = catalog.source(&name).map_or(1, |source| source.partitions());
         list.topics.insert(name, partitions);
     }
+    let incarnation = |name: &String| (name.clone(), catalog.topic_incarnation(name).0);
+    list.incarnations = catalog.topics.keys().map(incarnation).collect();
     Ok(Json(list))
 }
 
@@ -118,7 +123,10 @@ impl Purpose {
     pub fn of(request: &Request) -> Purpose {
         match request {
             Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_) => Purpose::Handshake,
-            Request::Metadata(_) | Request::FindCoordinator(_) | Request::InitProducerId(_) => Purpose::Lookup,
+            Request::Metadata(_) | Request::FindCoordinator(_) | Request::DescribeCluster(_) => Purpose::Lookup,
+            Request::InitProducerId(init) if init.transactional_id.as_deref().is_none_or(str::is_empty) => {
+                Purpose::Lookup
+            }
             _ => Purpose::Other,
         }
     }

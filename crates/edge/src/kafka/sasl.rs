@@ -2,11 +2,12 @@
 //! (KIP-368).
 
 use kafka::Header;
-use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
+use kafka::messages::{SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
 use machine::kafka::{Code, KafkaError};
 
 use super::connection::Connection;
 use crate::authenticator::{MECHANISMS, SaslStep};
+use crate::server::error::ConnectionError;
 use crate::telemetry::SignInFailure;
 
 /// The maximum session lifetime reported to a client. The timers of some clients overflow at less than a month.
@@ -22,16 +23,15 @@ impl Connection {
         self.sasl = offered()
             .find(|(name, _)| *name == request.mechanism)
             .map(|(_, sasl)| sasl);
-        let code = match self.sasl {
-            // Version 0 sends SASL messages without Kafka framing, which is not supported.
-            _ if header.version == 0 => Code::UNSUPPORTED_VERSION,
-            Some(_) => Code::NONE,
-            None => Code::UNSUPPORTED_SASL_MECHANISM,
-        };
-        self.is_refused = code != Code::NONE;
+        (self.has_raw_sasl, self.is_refused) = (header.version == 0, self.sasl.is_none());
+        let mut code = Code::NONE;
         if self.is_refused {
+            code = Code::UNSUPPORTED_SASL_MECHANISM;
             let security = &self.broker.authenticator.transport;
             security.count_failure(SignInFailure::Malformed);
+            let names = Vec::from_iter(offered().map(|(name, _)| name)).join(", ");
+            let reason = format!("the SASL mechanism is not available on this connection: use one of {names}");
+            self.broker.log_rejected(self.transport.peer, &reason);
         }
         SaslHandshakeResponse {
             code,
@@ -39,17 +39,24 @@ impl Connection {
         }
     }
 
-    pub(super) async fn sasl_authenticate(&mut self, request: &SaslAuthenticate) -> SaslAuthenticateResponse {
+    /// Processes a SASL message that has no request header, and returns the response frame. Such a response cannot
+    /// contain an error, so a failure closes the connection.
+    pub(super) async fn raw_sasl(&mut self, message: &[u8]) -> Result<Vec<u8>, ConnectionError> {
+        let response = self.sasl_authenticate(message).await;
+        if self.is_refused {
+            return Err(ConnectionError::Protocol("SASL authentication failed".to_owned()));
+        }
+        Ok([&(response.bytes.len() as u32).to_be_bytes()[..], &response.bytes].concat())
+    }
+
+    pub(super) async fn sasl_authenticate(&mut self, message: &[u8]) -> SaslAuthenticateResponse {
         // Catch up so that a newly created token is known, because clients do not retry authentication. Without a
         // leader, fall back to the local state.
         let _ = self.broker.fresh().await;
         if let Some(expected) = &self.sasl {
-            self.broker
-                .authenticator
-                .fetch_key_for_sasl(expected, &request.bytes)
-                .await;
+            self.broker.authenticator.fetch_key_for_sasl(expected, message).await;
         }
-        let response = self.sasl_step(&request.bytes);
+        let response = self.sasl_step(message);
         self.is_refused = response.is_err();
         let now_ms = self.broker.environment.clock.wall_ms();
         let expires = self.client.expires.filter(|_| self.sasl.is_none());

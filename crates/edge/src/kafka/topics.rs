@@ -4,13 +4,16 @@
 use std::collections::BTreeMap;
 
 use kafka::messages::{
-    CreatePartitions, CreatePartitionsResponse, CreateTopics, CreateTopicsResponse, DeleteRecords,
-    DeleteRecordsResponse, DeleteTopics, DeleteTopicsResponse, Trimmed,
+    CreatePartitions, CreatePartitionsResponse, CreateTopics, CreateTopicsResponse, CreatedConfig, CreatedTopic,
+    DeleteRecords, DeleteRecordsResponse, DeleteTopics, DeleteTopicsResponse, DeletedTopic, Outcome, TopicToDelete,
+    Trimmed,
 };
-use machine::kafka::{ChangeTopic, Code, KafkaError, TopicStep};
+use machine::kafka::{ChangeTopic, Code, KafkaError, Topic, TopicStep};
 use machine::{Body, Decision, Index, Offset, Setting};
 
+use super::configs::topic_configs;
 use super::connection::{Connection, find};
+use super::topic_ids::id_of_topic;
 use super::{add, flat};
 
 /// Converts the rejection of a control entry to a Kafka error.
@@ -35,37 +38,40 @@ pub(super) fn refusal(decision: Decision) -> KafkaError {
 impl Connection {
     /// Proposes a control entry on behalf of the client, so that the audit log attributes it to that client.
     pub(super) async fn control(&self, body: Body) -> Result<(), KafkaError> {
-        let leader = self.broker.cluster.status().leader.ok_or(Code::REQUEST_TIMED_OUT)?;
+        let leader = self.broker.cluster.status().leader.ok_or(Code::NOT_CONTROLLER)?;
         let body = body.requested_by(self.client.principal.clone());
-        match self.broker.propose(body, leader).await? {
-            Decision::Done { .. } => Ok(()),
-            other => Err(refusal(other)),
+        match self.broker.propose(body, leader).await {
+            Ok(Decision::Done { .. }) => Ok(()),
+            Ok(other) => Err(refusal(other)),
+            // An admin client looks for another controller only after this error.
+            Err(error) if error.code == Code::NOT_LEADER_OR_FOLLOWER => Err(KafkaError {
+                code: Code::NOT_CONTROLLER,
+                ..error
+            }),
+            Err(error) => Err(error),
         }
     }
 
+    /// Validates a change and, unless `validate_only` is set, applies it. Returns the topic after the change.
     pub(super) async fn change_topic(
         &self,
         name: &str,
         step: TopicStep,
         validate_only: bool,
-    ) -> Result<(), KafkaError> {
+    ) -> Result<Topic, KafkaError> {
         let change = ChangeTopic {
             topic: name.to_owned(),
             step,
         };
         self.require(&change.required_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
-        // An admin client looks for another controller only after this error.
-        if !self.broker.cluster.catalog().serves() {
-            return Err(Code::NOT_CONTROLLER.with_reason("this cluster is not serving clients"));
+        let catalog = self.broker.fresh_for_admin().await?;
+        change.precheck(&catalog).map_err(refusal)?;
+        let topic = change.outcome(&catalog, Index(0)).map_err(refusal)?;
+        ChangeTopic::check_policy(&catalog, &topic, |stream| self.broker.topics.extent(stream).end).map_err(refusal)?;
+        if !validate_only {
+            self.control(Body::ChangeTopic(change)).await?;
         }
-        change
-            .outcome(&*self.broker.fresh().await?, Index(0))
-            .map_err(refusal)?;
-        if validate_only {
-            Ok(())
-        } else {
-            self.control(Body::ChangeTopic(change)).await
-        }
+        Ok(topic)
     }
 
     pub(super) async fn create_topics(&self, request: CreateTopics) -> CreateTopicsResponse {
@@ -83,9 +89,32 @@ impl Connection {
                 configs: topic.configs.into_iter().collect(),
             };
             let done = self.change_topic(&topic.name, create, request.validate_only).await;
-            response.topics.push((topic.name, done.into()));
+            response.topics.push(self.created(topic.name, done));
         }
         response
+    }
+
+    fn created(&self, name: String, result: Result<Topic, KafkaError>) -> CreatedTopic {
+        let mut created = CreatedTopic::default();
+        if let Ok(topic) = &result {
+            let catalog = self.broker.cluster.catalog();
+            created.id = id_of_topic(&catalog, &name).unwrap_or_default();
+            (created.partitions, created.replicas) = (topic.partitions as i32, catalog.voters.len() as i16);
+            let configs = topic_configs(&catalog, topic).map(|config| CreatedConfig {
+                name: config.name,
+                value: config.value,
+                source: config.source,
+                ..CreatedConfig::default()
+            });
+            created.configs = configs.collect();
+        }
+        let Outcome { code, message } = result.into();
+        CreatedTopic {
+            name,
+            code,
+            message,
+            ..created
+        }
     }
 
     pub(super) async fn create_partitions(&self, request: CreatePartitions) -> CreatePartitionsResponse {
@@ -103,9 +132,27 @@ impl Connection {
 
     pub(super) async fn delete_topics(&self, request: DeleteTopics) -> DeleteTopicsResponse {
         let mut response = DeleteTopicsResponse::default();
-        for topic in request.topics {
-            let code = Code::of(&self.change_topic(&topic, TopicStep::Delete, false).await);
-            response.topics.push((topic, code));
+        let named = request.names.into_iter().map(|name| TopicToDelete {
+            name: Some(name),
+            ..TopicToDelete::default()
+        });
+        for TopicToDelete { mut name, mut id } in named.chain(request.topics) {
+            let deleted = async {
+                let catalog = self.broker.fresh_for_admin().await?;
+                let name = match &mut name {
+                    Some(name) => name,
+                    missing => missing.insert(self.broker.topic_names.name(&catalog, id)?),
+                };
+                id = id_of_topic(&catalog, name).unwrap_or_default();
+                self.change_topic(name, TopicStep::Delete, false).await
+            };
+            let Outcome { code, message } = deleted.await.into();
+            response.topics.push(DeletedTopic {
+                name,
+                id,
+                code,
+                message,
+            });
         }
         response
     }

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::Request;
 use client::wire::{AccessChanged, Code, TokenList, TokenMade, TokenRecord, TokenRequest};
 use credentials::{TokenText, scram};
-use machine::{Body, ChangeAccess, Digest, ScramKeys, TimeMs, TokenId};
+use machine::{Body, ChangeAccess, Digest, Feature, ScramKeys, ScramSha512Keys, TimeMs, TokenId};
 
 use super::access::change;
 use crate::codes::ApiError;
@@ -45,16 +45,35 @@ pub(crate) async fn create(api: Api, request: Request) -> Result<Written<TokenMa
     let input: TokenRequest = request.parse_json("{\"principal\", \"roles\", \"expires_at_ms\"}")?;
     let token = TokenText::make(api.cluster.status().cluster.0, &*api.environment.chance);
     let hash = Digest(token.hash());
-    let keys = scram::Keys::of(&input.principal, &token.reveal());
-    let add = ChangeAccess::AddToken {
-        scram: ScramKeys {
-            stored: Digest(keys.stored),
-            server: Digest(keys.server),
-        },
-        principal: input.principal,
-        hash,
-        expires: input.expires_at_ms.map(TimeMs),
-        roles: input.roles.into_iter().collect(),
+    let [sha256, sha512] = [scram::Mechanism::Sha256, scram::Mechanism::Sha512]
+        .map(|mechanism| scram::Keys::of(mechanism, &input.principal, &token.reveal()));
+    let scram = ScramKeys {
+        stored: Digest(sha256.stored.try_into().unwrap_or_default()),
+        server: Digest(sha256.server.try_into().unwrap_or_default()),
+    };
+    let (principal, expires) = (input.principal, input.expires_at_ms.map(TimeMs));
+    let roles = input.roles.into_iter().collect();
+    let add = if api.cluster.catalog().has(Feature::ScramSha512) {
+        let scram_sha512 = ScramSha512Keys {
+            stored: sha512.stored.into(),
+            server: sha512.server.into(),
+        };
+        ChangeAccess::AddTokenWithSha512 {
+            principal,
+            hash,
+            expires,
+            roles,
+            scram,
+            scram_sha512,
+        }
+    } else {
+        ChangeAccess::AddToken {
+            principal,
+            hash,
+            expires,
+            roles,
+            scram,
+        }
     };
     let response = |index: machine::Index| TokenMade {
         index: index.0,

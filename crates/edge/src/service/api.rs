@@ -54,6 +54,7 @@ pub(crate) struct ApiState {
     pub(crate) environment: Environment,
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) topics: Option<Arc<dyn Topics>>,
+    pub(crate) kafka_metrics: Arc<crate::telemetry::KafkaMetrics>,
     pub(crate) router: Arc<Router>,
     pub(crate) limits: Limits,
     pub(crate) module_check: Option<ModuleCheck>,

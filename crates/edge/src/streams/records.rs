@@ -41,7 +41,8 @@ problems!(
 ///
 /// Returns the first records in a range of offsets of one partition of a plain topic, or with `last=true` the last
 /// ones. A page has at most 1,000 records, and at most 1 MiB of keys, values and headers unless it has only one record.
-/// Compressed batches are decompressed. A `from` that has been trimmed is an error, except with `last=true`.
+/// Compressed batches are decompressed. A `from` that has been trimmed is an error, except with `last=true`. Only the
+/// records of committed transactions are returned, and the partition ends before the first open transaction.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/records", tag = "streams", operation_id = "read_topic_records",
     params(("partition" = u32, Path, description = "The partition number, starting at 0.", example = 0), RecordsParameters),
@@ -116,6 +117,8 @@ async fn read(api: &Api, stream: &str, parameters: &RecordsParameters, limit: us
     loop {
         let extent = topics.extent(stream);
         check_from(parameters, &extent)?;
+        // The records of an open transaction may still be aborted.
+        let extent = extent.start..topics.state().1.stable_end(stream, &extent);
         match page(&reader, parameters, &extent, limit).await {
             Ok(page) => {
                 // A single record can be as large as a decompressed batch.

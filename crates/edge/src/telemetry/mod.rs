@@ -3,6 +3,7 @@
 mod clients;
 mod counted;
 mod exporter;
+mod kafka;
 mod metrics;
 mod otlp;
 mod parent;
@@ -25,6 +26,7 @@ use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_INTERVAL};
 use timings::{Timeline, microseconds};
 use trace_store::TraceStore;
 
+pub(crate) use self::kafka::{KafkaMetrics, Volume};
 pub(crate) use counted::Counted;
 pub use exporter::{Endpoint, InvalidEndpoint};
 pub(crate) use metrics::{EdgeMetrics, RouteMetrics};

@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use edge::{Edge, EdgeOptions, KafkaPort};
 use environment::Stream;
-use kafka::messages::{Acl, AclEntry, AclResource, CreateAcls, CreateAclsResponse};
-use kafka::{Call, Reader, Wire};
-use machine::kafka::{Code, Group, Member, Operation, State};
+use kafka::messages::{Acl, AclEntry, AclResource, CreateAcls};
+use machine::kafka::{Aborted, Code, Group, Member, Operation, State, Transaction};
 use machine::{
     Body, ChangeId, ClusterId, Decision, Fence, Fetched, Index, LEVEL_MAX, NodeId, Offset, Pending, ReadError, Serving,
     TimeMs, Topics,
@@ -37,6 +36,18 @@ impl<F: Fn() -> State + Send + Sync> Topics for Groups<F> {
         Offset(0)
     }
 
+    fn bytes_from(&self, _: &str, _: Offset) -> u64 {
+        0
+    }
+
+    fn aborted(&self, _: String, _: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn transactions(&self, _: String, _: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn fetch(&self, stream: String, _: Offset, _: usize) -> Pending<'_, Result<Fetched, ReadError>> {
         Box::pin(async { Err(ReadError::UnknownStream(stream)) })
     }
@@ -56,6 +67,7 @@ async fn connect(fake: &Arc<Fake>, groups: impl Fn() -> State + Send + Sync + 's
         listener,
         address: address.clone(),
         topics: Arc::new(Groups(groups)),
+        additional: Vec::new(),
     };
     Edge::serve_with(
         environment.clone(),
@@ -69,7 +81,6 @@ async fn connect(fake: &Arc<Fake>, groups: impl Fn() -> State + Send + Sync + 's
 
 /// Allows a user to read a topic, and returns the response's error code.
 async fn create_acl(connection: &mut Box<dyn Stream>) -> Code {
-    const VERSION: i16 = 1;
     let (topic, literal, read, allow) = (2, 3, 3, 3);
     let acl = Acl {
         resource: AclResource {
@@ -84,16 +95,11 @@ async fn create_acl(connection: &mut Box<dyn Stream>) -> Code {
             permission: allow,
         },
     };
-    let mut request = [CreateAcls::API.key.to_be_bytes(), VERSION.to_be_bytes()].concat();
-    // Correlation id 0 and an empty client id.
-    request.extend([0; 6]);
-    CreateAcls { acls: vec![acl] }.write(&mut request, VERSION);
-    let length = u32::try_from(request.len()).unwrap().to_be_bytes();
-    connection.write_all(&[&length[..], &request].concat()).await.unwrap();
+    let request = kafka::frame(0, &CreateAcls { acls: vec![acl] });
+    connection.write_all(&request).await.unwrap();
     let mut response = vec![0; connection.read_u32().await.unwrap() as usize];
     connection.read_exact(&mut response).await.unwrap();
-    let mut body = Reader::new(response.split_off(4).into());
-    CreateAclsResponse::read(&mut body, VERSION).unwrap().outcomes[0].code
+    kafka::response::<CreateAcls>(response.into()).unwrap().1.outcomes[0].code
 }
 
 #[tokio::test]
@@ -109,7 +115,7 @@ async fn fenced_cluster_rejects_acl_changes() {
         until: TimeMs(0),
     };
     fake.change_with(|state| state.catalog.cluster.service.serving = Serving::Fenced { fence });
-    assert_eq!(create_acl(&mut connection).await, Code::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(create_acl(&mut connection).await, Code::NOT_CONTROLLER);
     assert_eq!(fake.state.lock().bodies.len(), 1);
 }
 

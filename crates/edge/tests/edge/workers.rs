@@ -121,6 +121,7 @@ async fn batches_of_a_produce_share_the_time_limit() {
         listener,
         address: address.clone(),
         topics: Arc::new(Groups(State::default)),
+        additional: Vec::new(),
     };
     Edge::serve_with(environment.clone(), http, fake, EdgeOptions::default(), Some(port));
     let mut connection = environment.network.connect(&address).await.unwrap();

@@ -28,7 +28,10 @@ pub(super) fn affects_earlier(record: &Record) -> bool {
     match body.flatten() {
         Some(Body::ChangeAccess(change)) => !matches!(
             change,
-            ChangeAccess::Give { .. } | ChangeAccess::AddToken { .. } | ChangeAccess::Allow { .. }
+            ChangeAccess::Give { .. }
+                | ChangeAccess::AddToken { .. }
+                | ChangeAccess::AddTokenWithSha512 { .. }
+                | ChangeAccess::Allow { .. }
         ),
         Some(Body::SkipEntry(_) | Body::PlanSecurity(_) | Body::ChangeRevocation(_) | Body::ChangeAdmission(_)) => true,
         Some(_) | None => false,

@@ -348,9 +348,13 @@ impl Applier {
                 .guard(index, || machine.apply(index, payload, &mut world))?,
         };
         self.quarantine.mark_applied(index);
+        self.streams.follow_settings(&shared.machine);
+        self.applied_state
+            .publish_partition_transactions(shared.machine.kafka());
         txn.append_events(shared.machine.time(), &mut self.streams)
             .map_err(|error| Stop::Halt(error.to_string()))?;
         self.streams.trim(shared.machine.stream_starts());
+        self.streams.set_offloaded(&shared.machine.tiering().offloaded);
         Ok(output)
     }
 
@@ -399,10 +403,12 @@ impl Applier {
                 }
                 let retired = self.shared.write().state.finish(written);
                 let removal = self.streams.remove_trimmed(&std::mem::take(&mut checkpoints.trimmed));
-                // Freeing a large checkpoint and deleting files are too slow for the apply thread.
+                let streams = self.streams.reader();
+                // Freeing a large checkpoint, and deleting and writing files, are too slow for the apply thread.
                 self.environment.spawn_worker("retire", async move {
                     drop(retired);
                     checkpoint::remove(removal);
+                    checkpoint::write_indexes(&streams);
                 });
                 checkpoints.running = false;
                 checkpoints.last = self.environment.clock.now();
@@ -414,6 +420,10 @@ impl Applier {
                 let removal = self.streams.remove_postponed();
                 self.environment
                     .spawn_worker("retire", async move { checkpoint::remove(removal) });
+            }
+            ApplierMessage::Evict(stream, before, done) => {
+                self.streams.evict(&stream, before);
+                done.send(()).ok();
             }
             ApplierMessage::Scan(done) => checkpoints.requests.waiting.scans.push(done),
             ApplierMessage::View(done) => checkpoints.requests.waiting.views.push(done),
@@ -532,6 +542,7 @@ impl Applier {
             drop(self.shared.write().state.finish(done.written));
             let trimmed = self.streams.trimmed();
             checkpoint::remove(self.streams.remove_trimmed(&trimmed));
+            checkpoint::write_indexes(&self.streams.reader());
         }
         Ok(())
     }

@@ -188,9 +188,10 @@ async fn send_appends(
     futures::pin_mut!(requests);
     let mut out = BytesMut::new();
     while let Some(request) = requests.next().await {
-        let in_flight = InFlight::new(&request, clock.now());
+        let mut in_flight = InFlight::new(&request, clock.now());
         let frame = Frame::new(Kind::AppendStream, 0, codec::encode_append(request));
         frames::put(&frame, &mut out);
+        in_flight.bytes = out.len();
         if sent.send(in_flight).is_err()
             || is_outdated()
             || write.write_all(&out).await.is_err()

@@ -8,6 +8,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use environment::channel::mpsc;
 use environment::{Environment, Instant, timeout};
@@ -17,7 +18,7 @@ use tokio::io::AsyncRead;
 
 use super::codec;
 use super::types::{LogId, Types};
-use crate::limits::PEER_APPEND_TIMEOUT;
+use crate::limits::{APPEND_BYTES_MAX, PEER_APPEND_TIMEOUT};
 use crate::metrics::PeerMetrics;
 use crate::peer::frames::{self, Kind};
 
@@ -31,6 +32,8 @@ pub(super) struct InFlight {
     /// The request's last entry, or `previous` if the request has no entries.
     last: Option<LogId>,
     sent_at: Instant,
+    /// The size of the request's frame.
+    pub bytes: usize,
 }
 
 impl InFlight {
@@ -39,7 +42,14 @@ impl InFlight {
             previous: request.prev_log_id,
             last: request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id),
             sent_at,
+            bytes: 0,
         }
+    }
+
+    /// Returns the time to wait for the response. A request with a large Kafka batch gets one more second for each
+    /// additional MiB, because it could otherwise never cross a slow link.
+    fn timeout(&self) -> Duration {
+        PEER_APPEND_TIMEOUT + Duration::from_secs((self.bytes.saturating_sub(APPEND_BYTES_MAX) >> 20) as u64)
     }
 
     /// Returns whether openraft counts an acknowledgement of `matched` as covering this request. It mirrors the
@@ -99,7 +109,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
     }
 
     async fn response_to(&mut self, request: &InFlight) -> Appended {
-        let response = self.read_response().await;
+        let response = self.read_response(request.timeout()).await;
         let now = self.environment.clock.now();
         match &response {
             Ok(_) => self.metrics.appended(request.sent_at, now),
@@ -108,8 +118,8 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         to_outcome(response?, request.previous, request.last)
     }
 
-    async fn read_response(&mut self) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let frame = timeout(&self.environment, PEER_APPEND_TIMEOUT, frames::read(&mut self.read)).await;
+    async fn read_response(&mut self, limit: Duration) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let frame = timeout(&self.environment, limit, frames::read(&mut self.read)).await;
         let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(Some(frame)) if frame.kind == Kind::Response => match codec::decode_append_response(&frame.body) {
                 Ok(response) => return Ok(response),
@@ -162,7 +172,8 @@ mod tests {
                 sent.send(InFlight {
                     previous,
                     last,
-                    sent_at
+                    sent_at,
+                    bytes: 0
                 })
                 .is_ok()
             );

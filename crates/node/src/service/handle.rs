@@ -19,7 +19,7 @@ use machine::{
     EventPage, FaultTolerance, Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset,
     Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
     Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, limits as log_limits, refused,
+    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -47,7 +47,7 @@ use crate::state::progress::Progress;
 use crate::storage::copies::Copies;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 use crate::storage::maintenance::Maintenance;
-use crate::storage::snapshots::{self, ChunkRequest, StorageProblem};
+use crate::storage::snapshots::StorageProblem;
 
 /// Maximum time that an integrity check waits for all voters to report their digests.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);
@@ -100,6 +100,8 @@ pub struct Handle {
     pub draining: Mutex<()>,
     /// The progress of the continuous backup, if it is enabled.
     pub backup: Option<Arc<BackupProgress>>,
+    /// Tiered storage.
+    pub(crate) tier: crate::tiering::Tier,
 }
 
 impl Handle {
@@ -237,12 +239,14 @@ impl Handle {
         {
             return Ok(decided);
         }
-        if bytes > log_limits::ENTRY_BYTES_MAX {
-            let text = format!(
-                "the entry would have {bytes} bytes, which exceeds the limit of {}",
-                log_limits::ENTRY_BYTES_MAX
-            );
-            return Err(SubmitError::TooLarge(text));
+        if let Body::ChangeTopic(change) = body.bare()
+            && let Err(refusal) = change.precheck(&self.applied_state.catalog())
+        {
+            return Ok(refusal);
+        }
+        let bytes_max = self.applied_state.catalog().entry_bytes_max(&body);
+        if bytes > bytes_max {
+            return Err(too_large(bytes, bytes_max));
         }
         let (decision, decided) = oneshot::channel();
         self.events
@@ -374,7 +378,7 @@ impl Handle {
     }
 
     /// Waits until this node has applied every command that was acknowledged before this call.
-    async fn fresh(&self) -> Result<Index, ReadError> {
+    pub(super) async fn fresh(&self) -> Result<Index, ReadError> {
         let index = self.freshness.index().await?;
         // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
         self.applied_state.applied.reach(index).await;
@@ -401,23 +405,6 @@ impl Handle {
             .await
             .ok();
     }
-
-    async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {
-        let header = self.maintenance.snapshot(self.fresh().await?).await?;
-        let snapshot_store = self.maintenance.snapshot_store().clone();
-        let listing = move || snapshot_store.listing(&header);
-        Ok(self.maintenance.work("snapshot list", listing).await?)
-    }
-
-    async fn read_snapshot_chunk(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
-        let segment = snapshots::segment_of(file).ok_or_else(|| {
-            ReadError::UnknownSnapshot(format!(
-                "the snapshot has no file {file:?}: use a name from the snapshot's listing"
-            ))
-        })?;
-        let chunk = ChunkRequest { index, segment, from };
-        self.maintenance.read_for_client(chunk).await
-    }
 }
 
 /// Returns the size of a control entry for the size limit. For a module chunk, only the chunk's bytes are counted.
@@ -426,6 +413,12 @@ fn body_bytes(body: &Body) -> usize {
         Body::ModuleChunk(chunk) => chunk.bytes.len(),
         other => encode_unstamped(other).len(),
     }
+}
+
+fn too_large(bytes: usize, max: usize) -> SubmitError {
+    SubmitError::TooLarge(format!(
+        "the entry would have {bytes} bytes, which exceeds the limit of {max}"
+    ))
 }
 
 fn registration_decision(proposed: Proposed) -> Decision {
@@ -798,6 +791,8 @@ impl machine::Copies for Handle {
 
 #[cfg(test)]
 mod tests {
+    use machine::limits as log_limits;
+
     use machine::{Digest, ModuleChunk};
 
     use super::*;

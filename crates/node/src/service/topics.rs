@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use machine::kafka::State;
+use machine::kafka::{Aborted, State, Transaction};
 use machine::{Fetched, Index, NodeId, Offset, Pending, ReadError, Role, TimeMs, Topics};
 
 use super::handle::Handle;
@@ -31,10 +31,29 @@ impl Topics for Handle {
     fn near(&self, stream: &str, time: TimeMs) -> Offset {
         self.streams
             .near(stream, time)
-            .unwrap_or_else(|| self.extent(stream).start)
+            .unwrap_or_else(|| self.extent(stream).start.max(self.state().1.near(stream, time)))
     }
 
     fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Pending<'_, Result<Fetched, ReadError>> {
         Box::pin(self.readers.fetch(stream, from, bytes_max))
+    }
+
+    fn bytes_from(&self, stream: &str, from: Offset) -> u64 {
+        // A compacted partition is assumed to have its bytes spread evenly over its offsets.
+        let compacted = || {
+            let extent = self.state().1.extents.get(stream)?.clone();
+            let offsets_from = |offset: Offset| u128::from(extent.end.0.saturating_sub(offset.0));
+            let bytes = (u128::from(extent.bytes) * offsets_from(from)).checked_div(offsets_from(extent.start));
+            bytes?.try_into().ok()
+        };
+        self.streams.bytes_from(stream, from).or_else(compacted).unwrap_or(0)
+    }
+
+    fn aborted(&self, stream: String, offsets: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>> {
+        Box::pin(self.readers.aborted(stream, offsets))
+    }
+
+    fn transactions(&self, from: String, count: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>> {
+        Box::pin(self.readers.transactions(from, count))
     }
 }

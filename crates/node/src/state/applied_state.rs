@@ -29,6 +29,8 @@ pub struct AppliedSummary {
     pub consumers: Arc<Consumers>,
     /// Kafka consumer groups and compacted partitions.
     pub kafka: machine::kafka::State,
+    /// The offloaded segments.
+    pub tiering: Arc<machine::tiering::State>,
     /// The digests that the nodes reported for the last mark.
     pub comparison: Arc<Comparison>,
     /// The index of the last mark, and this node's digest before that entry.
@@ -51,6 +53,7 @@ impl AppliedSummary {
             catalog: machine.catalog().clone(),
             consumers: machine.consumers().clone(),
             kafka: machine.kafka().clone(),
+            tiering: machine.tiering().clone(),
             comparison: machine.comparison().clone(),
             marked: machine.marked(),
             timer_next: machine.timer_next(),
@@ -131,6 +134,15 @@ impl AppliedState {
         self.summary.write().kafka.append_times.clone_from(&kafka.append_times);
     }
 
+    /// Publishes the transactions of Kafka partitions before their records become readable. Otherwise, a consumer could
+    /// take the records of an open or aborted transaction for committed ones.
+    pub fn publish_partition_transactions(&self, kafka: &machine::kafka::State) {
+        let current = &kafka.partition_transactions;
+        if !Arc::ptr_eq(&self.summary.read().kafka.partition_transactions, current) {
+            self.summary.write().kafka.partition_transactions = current.clone();
+        }
+    }
+
     /// Queues rehearsal results for the task that reports them through the log.
     pub fn queue_rehearsed(&self, found: Vec<WindowReport>) {
         self.rehearsed.lock().extend(found);
@@ -201,6 +213,11 @@ impl AppliedState {
     /// Returns the current catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.summary.read().catalog.clone()
+    }
+
+    /// Returns the records of offloaded segments.
+    pub fn tiering(&self) -> Arc<machine::tiering::State> {
+        self.summary.read().tiering.clone()
     }
 
     /// Returns the named consumers.

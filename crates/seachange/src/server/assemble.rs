@@ -17,7 +17,7 @@ use store::streams::StreamOptions;
 
 use super::config::{Address, Config, Options};
 use super::startup_probes::StartupProbes;
-use super::{backup, documents, identity, metrics, owner};
+use super::{backup, documents, identity, metrics, owner, tiering};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -44,6 +44,12 @@ pub enum Error {
     /// The settings of the continuous backup are unusable.
     #[error("cannot set up the backup: {0}")]
     Backup(objects::Error),
+    /// The settings of tiered storage are unusable.
+    #[error("cannot set up tiered storage: {0}")]
+    Tiering(objects::Error),
+    /// The settings of the additional Kafka listeners are unusable.
+    #[error("cannot set up the Kafka listeners: {0}")]
+    KafkaListeners(String),
     /// The data directory's owner secret cannot be stored.
     #[error("cannot store the data directory's secret: {0}")]
     Owner(std::io::Error),
@@ -131,6 +137,8 @@ pub struct Binary {
     pub level_max: Level,
     /// A continuous backup that replaces the configured one, such as a simulated bucket.
     pub backup: Option<node::backup::Options>,
+    /// Tiered storage that replaces the configured one.
+    pub tiering: Option<node::tiering::Options>,
 }
 
 impl From<Vec<NativeApplication>> for Binary {
@@ -139,6 +147,7 @@ impl From<Vec<NativeApplication>> for Binary {
             native,
             level_max: LEVEL_MAX,
             backup: None,
+            tiering: None,
         }
     }
 }
@@ -173,6 +182,9 @@ pub async fn assemble(
     let configured = backup::open(&options.backup).map_err(Error::Backup)?;
     let founding_check = backup::founding_check(&options.backup, configured.as_ref(), &environment);
     let backup = binary.backup.or(configured);
+    let tiering = binary
+        .tiering
+        .or(tiering::open(&options.tiering).map_err(Error::Tiering)?);
     let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
     let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
     let (environment, tls) = with_tls(config, environment)?;
@@ -183,10 +195,8 @@ pub async fn assemble(
         Some(address) => Some(listen(&environment, "kafka", address).await?),
         None => None,
     };
+    let additional = super::kafka::open(config, &options.kafka, &environment).await?;
     let (peer_address, kafka_address) = (peer.local_addr(), kafka.as_ref().map(|kafka| kafka.local_addr()));
-    let advertised = |advertised: &Option<Address>, real: SocketAddr| {
-        advertised.as_ref().map_or(real.to_string(), ToString::to_string)
-    };
     let registry = Registry::new(binary.native);
     let advertised_kafka = kafka_address
         .map(|real| advertised(&config.advertise_kafka, real))
@@ -200,6 +210,7 @@ pub async fn assemble(
     let node_config = node::Config {
         founding_check,
         backup,
+        tiering,
         ..node_config(config, options, addresses, &registry, binary.level_max, &probes)
     };
     let open_state = move |directory: &Path| state(directory);
@@ -219,6 +230,7 @@ pub async fn assemble(
         listener,
         address: advertised_kafka,
         topics: node.topics(),
+        additional,
     });
     let edge = Edge::serve_with(environment, http, node.cluster(), edge_options, kafka);
     Ok(Assembled {
@@ -227,6 +239,11 @@ pub async fn assemble(
         peer: peer_address,
         kafka: kafka_address,
     })
+}
+
+/// Returns the address that a port advertises: the configured one, or else the one that it is bound to.
+fn advertised(configured: &Option<Address>, real: SocketAddr) -> String {
+    configured.as_ref().map_or(real.to_string(), ToString::to_string)
 }
 
 /// Returns the options of the edge that concern the applications that this binary can run.
@@ -284,6 +301,7 @@ fn node_config(
         streams: StreamOptions::default(),
         maintenance: config.limits.maintenance(),
         backup: None,
+        tiering: None,
         retention: node::Retention {
             bytes: config.limits.stream_retain_bytes,
             age: config.limits.stream_retain,
@@ -355,7 +373,7 @@ fn program_check(registry: Registry) -> ProgramCheck {
     })
 }
 
-async fn listen(
+pub(super) async fn listen(
     environment: &Environment,
     flag: &'static str,
     address: &Address,

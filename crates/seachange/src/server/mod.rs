@@ -7,12 +7,14 @@ pub mod departed;
 pub(crate) mod documents;
 pub(crate) mod gateway;
 mod identity;
+mod kafka;
 mod launcher;
 pub mod metrics;
 pub mod owner;
 mod reuse;
 pub mod running;
 mod startup_probes;
+mod tiering;
 
 use std::path::PathBuf;
 

@@ -141,6 +141,8 @@ pub enum HealthCode {
     FinalizeIncomplete,
     /// Two clusters accept writes, although one has taken over from the other.
     SplitBrain,
+    /// A Kafka request was recently rejected at a limit on groups, offsets or transactions.
+    KafkaLimitReached,
     /// The cluster was restored from a continuous backup, and has not been resumed.
     ClusterPaused,
     /// The continuous backup lacks entries that were applied some time ago.
@@ -149,6 +151,8 @@ pub enum HealthCode {
     BackupRetrying,
     /// Some entries cannot be the target of a restore, because they were purged before their upload or objects were lost.
     BackupGap,
+    /// A node cannot write, read or delete offloaded segments.
+    TieringFailing,
     /// A node's certificate is near the end of its lifetime, or has expired.
     CertificateExpiring,
     /// A trusted or intermediate CA is near the end of its lifetime, or has expired.

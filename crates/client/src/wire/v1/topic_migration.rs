@@ -55,15 +55,15 @@ pub struct BrokerList {
     pub index: u64,
     /// The cluster's id.
     pub cluster: String,
-    /// The members that have a Kafka port. Empty below level 3, at which a takeover does not copy producer state.
+    /// The live members that have a Kafka port. Empty below level 3, at which a takeover does not copy producer state.
     pub brokers: Vec<BrokerRecord>,
     /// The id of the broker that leads all partitions and coordinates all groups. Absent while no broker does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<u64>,
-    /// The Raft term, which is the leader epoch of all partitions.
-    pub term: u64,
     /// The number of partitions of each topic, including the topics of applications.
     pub topics: BTreeMap<String, u32>,
+    /// For each plain topic, the number from which its topic id is derived.
+    pub incarnations: BTreeMap<String, u64>,
 }
 
 /// A member that has a Kafka port.
@@ -77,4 +77,6 @@ pub struct BrokerRecord {
     pub address: String,
     /// The node's zone, or an empty string.
     pub zone: String,
+    /// The advertised `HOST:PORT` of each additional listener, by name.
+    pub listeners: BTreeMap<String, String>,
 }

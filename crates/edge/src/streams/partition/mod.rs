@@ -10,7 +10,7 @@ use bytes::Bytes;
 use environment::{Environment, Instant};
 use kafka::batch::Batch;
 use kafka::compression::Budget;
-use machine::kafka::KafkaError;
+use machine::kafka::{Aborted, KafkaError};
 use machine::{Fetched, Offset, ReadError, TimeMs, Topics};
 
 pub(crate) use self::page::Page;
@@ -47,8 +47,9 @@ impl PartitionReader<'_> {
             let searched = match self.fetch(from).await? {
                 None => break,
                 Some(Fetched::Records(records)) => {
-                    let times = records.iter().map(|(offset, record)| (*offset, record.time));
-                    search(times, from, since)
+                    let next = records.last().map_or(from, |(last, _)| Offset(last.0 + 1));
+                    let times = records.into_iter().filter_map(|(offset, it)| Some((offset, it?.time)));
+                    search(times, from, since).map_continue(|_| next)
                 }
                 Some(Fetched::Batches(batches)) => {
                     let work = move |budget: Budget<'_>| search_batches(batches, from, since, budget);
@@ -63,7 +64,8 @@ impl PartitionReader<'_> {
         Ok(None)
     }
 
-    /// Returns the first records in `offsets` that fit in a page of at most `limit` records.
+    /// Returns the first records in `offsets` that fit in a page of at most `limit` records. Transaction markers and
+    /// aborted records are omitted.
     pub async fn first(&self, offsets: Range<Offset>, limit: usize) -> Result<Page, PartitionError> {
         let (mut page, end) = (Page::at(offsets.start, limit), offsets.end);
         while page.offsets.end < end && page.has_space() {
@@ -71,13 +73,17 @@ impl PartitionReader<'_> {
                 None => page.offsets.end = end,
                 Some(Fetched::Records(records)) => {
                     for (offset, record) in records {
-                        if !page.push_back(offset, &record, end) {
-                            break;
+                        match record {
+                            Some(record) if !page.push_back(offset, &record, end) => break,
+                            Some(_) => {}
+                            None => page.offsets.end = end.min(Offset(offset.0 + 1)),
                         }
                     }
                 }
-                Some(Fetched::Batches(batches)) => {
-                    let work = move |budget: Budget<'_>| append_batches(page, batches, end, budget);
+                Some(Fetched::Batches(mut batches)) => {
+                    let next = kafka::batch::truncate(&mut batches, end).map_or(end, |(next, _)| next);
+                    let aborted = self.aborted(page.offsets.end..next).await?;
+                    let work = move |budget: Budget<'_>| append_batches(page, batches, end, &aborted, budget);
                     page = self.decode(work).await?;
                 }
             }
@@ -104,6 +110,14 @@ impl PartitionReader<'_> {
             }
         }
         Ok(page)
+    }
+
+    async fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<Aborted>, PartitionError> {
+        if !self.topics.state().1.has_aborts_from(self.stream, offsets.start) {
+            return Ok(Vec::new());
+        }
+        let aborted = self.topics.aborted(self.stream.to_owned(), offsets).await;
+        aborted.map_err(PartitionError::Read)
     }
 
     /// Reads records from `from` on. Returns `None` if there are none.
@@ -153,7 +167,12 @@ fn search_batches(
     budget: Budget<'_>,
 ) -> Result<Searched, KafkaError> {
     while !batches.is_empty() {
-        match search(Batch::take_within(&mut batches, budget)?.times()?, from, since) {
+        let batch = Batch::take_within(&mut batches, budget)?;
+        if batch.is_control() {
+            from = from.max(batch.offsets().end);
+            continue;
+        }
+        match search(batch.times()?, from, since) {
             found @ ControlFlow::Break(_) => return Ok(found),
             ControlFlow::Continue(next) => from = next,
         }
@@ -162,9 +181,24 @@ fn search_batches(
 }
 
 /// Extends a page with the records before `end`, for as long as they fit.
-fn append_batches(mut page: Page, mut batches: Bytes, end: Offset, budget: Budget<'_>) -> Result<Page, KafkaError> {
+fn append_batches(
+    mut page: Page,
+    mut batches: Bytes,
+    end: Offset,
+    aborted: &[Aborted],
+    budget: Budget<'_>,
+) -> Result<Page, KafkaError> {
     while !batches.is_empty() && page.offsets.end < end && page.has_space() {
         let batch = Batch::take_within(&mut batches, budget)?;
+        let producer = batch
+            .sequenced()
+            .filter(|_| batch.is_transactional())
+            .map(|it| it.producer);
+        let is_aborted = |producer| aborted.iter().any(|it| it.contains(producer, batch.offsets().start));
+        if batch.is_control() || producer.is_some_and(is_aborted) {
+            page.offsets.end = end.min(batch.offsets().end);
+            continue;
+        }
         batch.scan(page.offsets.end, |offset, record| page.push_back(offset, &record, end))?;
     }
     Ok(page)

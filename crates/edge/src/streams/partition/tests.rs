@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use machine::kafka::{Record, State};
+use machine::kafka::{Record, State, Transaction};
 use machine::{Index, NodeId, Pending};
 
 use super::*;
@@ -65,10 +65,28 @@ impl Topics for Partition {
         Offset(0)
     }
 
+    fn bytes_from(&self, _: &str, _: Offset) -> u64 {
+        0
+    }
+
+    fn aborted(&self, _: String, _: Range<Offset>) -> Pending<'_, Result<Vec<Aborted>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn transactions(&self, _: String, _: usize) -> Pending<'_, Result<Vec<(String, Transaction)>, ReadError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn fetch(&self, _: String, from: Offset, _: usize) -> Pending<'_, Result<Fetched, ReadError>> {
         let position = self.records.partition_point(|(offset, _)| *offset < from);
         let fetched = if self.is_compacted {
-            Fetched::Records(self.records[position..].iter().take(CHUNK).cloned().collect())
+            Fetched::Records(
+                self.records[position..]
+                    .iter()
+                    .take(CHUNK)
+                    .map(|(offset, record)| (*offset, Some(record.clone())))
+                    .collect(),
+            )
         } else {
             let batches = self.records.chunks(CHUNK).skip(position / CHUNK).take(2);
             let batches = batches.flat_map(|records| kafka::batch::encode(records, None));

@@ -3,7 +3,9 @@
 mod changes;
 mod journal;
 mod topics;
+mod transactions;
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,6 +23,7 @@ use machine::{
 };
 use parking_lot::RwLock;
 use store::streams::StreamReader;
+use store::streams::tiering::BlockRef;
 use tracing::error;
 
 use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
@@ -29,6 +32,7 @@ use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
 use crate::storage::error::StorageError;
+use crate::tiering::Tier;
 
 /// Maximum time that a linearizable read waits for log time to reach a row's expiry time. If log time does not advance,
 /// for example because the disk is full, the read then treats the row as expired.
@@ -43,13 +47,22 @@ struct Attempt {
     is_ahead_of_log: bool,
 }
 
-type ReplySender<T> = oneshot::Sender<Result<T, ReadError>>;
+/// The reason why a reader thread returned no result.
+enum Unserved {
+    Failed(ReadError),
+    /// The read must be repeated once the block has been downloaded. Reader threads never wait for the bucket.
+    Offloaded(BlockRef),
+}
+
+type ReplySender<T> = oneshot::Sender<Result<T, Unserved>>;
 
 enum Job {
     Read(Read, TimeMs, ReplySender<Attempt>),
     Events(EventsRequest, ReplySender<EventPage>),
     Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
     Fetch(String, Offset, usize, ReplySender<Fetched>),
+    Aborted(String, Range<Offset>, ReplySender<Vec<kafka::Aborted>>),
+    Transactions(String, usize, ReplySender<Vec<(String, kafka::Transaction)>>),
     Changes(ChangesRequest, ReplySender<ChangePage>),
     SourcePage(String, PageRequest, ReplySender<SourcePage>),
     TopicPage(TopicPageRequest, ReplySender<TopicPage>),
@@ -74,6 +87,7 @@ pub struct Readers {
     applied_state: Arc<AppliedState>,
     environment: Environment,
     clocks: Clocks,
+    tier: Tier,
 }
 
 impl Readers {
@@ -82,7 +96,7 @@ impl Readers {
         environment: &Environment,
         shared: &Arc<RwLock<SharedState>>,
         registry: &Registry,
-        streams: &StreamReader,
+        tier: &Tier,
         lifecycle: &Lifecycle,
         applied_state: &Arc<AppliedState>,
         clocks: &Clocks,
@@ -94,7 +108,8 @@ impl Readers {
                     shared: shared.clone(),
                     applications: registry.host(),
                     converter: registry.host(),
-                    streams: streams.clone(),
+                    streams: tier.streams().clone(),
+                    missed: Cell::default(),
                     lifecycle: lifecycle.clone(),
                 };
                 environment.spawn_worker("reader", reader.run(jobs));
@@ -107,6 +122,7 @@ impl Readers {
             applied_state: applied_state.clone(),
             environment: environment.clone(),
             clocks: clocks.clone(),
+            tier: tier.clone(),
         }
     }
 
@@ -168,7 +184,7 @@ impl Readers {
                 self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
                     .await
             }
-            None => self.dispatch(|reply| Job::Events(wanted, reply)).await,
+            None => self.dispatch(|reply| Job::Events(wanted.clone(), reply)).await,
         }
     }
 
@@ -182,7 +198,7 @@ impl Readers {
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Result<BatchPage, ReadError> {
-        self.dispatch(|reply| Job::Batches(stream, range, bytes_max, reply))
+        self.dispatch(|reply| Job::Batches(stream.clone(), range.clone(), bytes_max, reply))
             .await
     }
 
@@ -191,7 +207,8 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
-        self.dispatch(|reply| Job::Fetch(stream, from, bytes_max, reply)).await
+        self.dispatch(|reply| Job::Fetch(stream.clone(), from, bytes_max, reply))
+            .await
     }
 
     /// Reads changes from a table's feed, which must be enabled.
@@ -209,7 +226,7 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn client_state(&self, after: Bytes) -> Result<ClientStatePage, ReadError> {
-        self.dispatch(|reply| Job::ClientState(after, reply)).await
+        self.dispatch(|reply| Job::ClientState(after.clone(), reply)).await
     }
 
     /// Reads a page of an application's changes and rows for a verified migration.
@@ -226,7 +243,7 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn topic_page(&self, request: TopicPageRequest) -> Result<TopicPage, ReadError> {
-        self.dispatch(|reply| Job::TopicPage(request, reply)).await
+        self.dispatch(|reply| Job::TopicPage(request.clone(), reply)).await
     }
 
     /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
@@ -243,13 +260,21 @@ impl Readers {
         self.dispatch(&job).await
     }
 
-    async fn dispatch<T>(&self, job: impl FnOnce(ReplySender<T>) -> Job) -> Result<T, ReadError> {
-        let (reply, wait) = oneshot::channel();
-        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
-
-        let sent = self.queues[turn].send(job(reply)).await;
-        sent.map_err(|_| StorageError::Stopping)?;
-        wait.await.map_err(|_| StorageError::Stopping)?
+    async fn dispatch<T>(&self, job: impl Fn(ReplySender<T>) -> Job) -> Result<T, ReadError> {
+        // The downloaded blocks are held until the read ends, so each attempt gets further than the previous one.
+        let mut downloaded = Vec::new();
+        loop {
+            let (reply, wait) = oneshot::channel();
+            let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
+            let sent = self.queues[turn].send(job(reply)).await;
+            sent.map_err(|_| StorageError::Stopping)?;
+            let block = match wait.await.map_err(|_| StorageError::Stopping)? {
+                Ok(value) => return Ok(value),
+                Err(Unserved::Failed(error)) => return Err(error),
+                Err(Unserved::Offloaded(block)) => block,
+            };
+            downloaded.push(self.tier.load(&block).await?);
+        }
     }
 }
 
@@ -258,6 +283,8 @@ struct Reader {
     applications: Host,
     converter: Host,
     streams: StreamReader,
+    /// The offloaded block for lack of which the current read has failed.
+    missed: Cell<Option<BlockRef>>,
     lifecycle: Lifecycle,
 }
 
@@ -282,6 +309,12 @@ impl Reader {
                 Job::Fetch(stream, from, bytes_max, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.fetch(&stream, from, bytes_max))))
                 }
+                Job::Aborted(stream, offsets, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.aborted(&stream, offsets))));
+                }
+                Job::Transactions(from, count, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.transactions(&from, count))));
+                }
                 Job::Batches(stream, range, bytes_max, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.batches(&stream, range, bytes_max))));
                 }
@@ -290,8 +323,8 @@ impl Reader {
     }
 
     /// Runs a read and converts a panic into an error, so that the thread can continue with other reads.
-    fn catch_panic<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, ReadError> {
-        Stop::catch_panic(|| Ok(read(self))).unwrap_or_else(|stop| {
+    fn catch_panic<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, Unserved> {
+        let result = Stop::catch_panic(|| Ok(read(self))).unwrap_or_else(|stop| {
             self.applications.end_entry();
             self.converter.end_entry();
             let reason = stop.reason();
@@ -299,7 +332,9 @@ impl Reader {
             Err(ReadError::Unavailable(format!(
                 "internal error during the read: {reason}"
             )))
-        })
+        });
+        let missed = self.missed.take();
+        result.map_err(|error| missed.map_or(Unserved::Failed(error), Unserved::Offloaded))
     }
 
     fn read(&mut self, read: &Read, now: TimeMs) -> Result<Attempt, ReadError> {
@@ -464,6 +499,8 @@ impl Reader {
             Err(error) => {
                 if let store::streams::Error::Damaged { .. } = error {
                     self.lifecycle.damaged(&error.to_string());
+                } else if let store::streams::Error::Offloaded(block) = &error {
+                    self.missed.set(Some(block.clone()));
                 }
                 Err(ReadError::Unavailable(error.to_string()))
             }

@@ -8,12 +8,14 @@ mod founding;
 mod host_name;
 mod identity;
 mod jwt;
+mod kafka;
 mod kind;
 mod limits;
 mod log;
 mod observe;
 mod options;
 mod setting;
+mod tiering;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,11 +28,13 @@ pub use backup::{Backup, BackupFlags};
 pub use founding::{Founding, FoundingFlags};
 pub use identity::{Identity, IdentityFlags};
 pub use jwt::JwtFlags;
+pub use kafka::{Kafka, KafkaFlags};
 pub use limits::{Limits, LimitsFlags};
 pub use log::LogLevels;
 pub use observe::{Observe, ObserveFlags};
 pub use options::{OptionFlags, Options, ServeFlags, Settings};
 use setting::{Resolved, Source as _, settings, value};
+pub use tiering::{Tiering, TieringFlags};
 
 use crate::cli;
 

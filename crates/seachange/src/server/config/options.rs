@@ -3,7 +3,9 @@
 use super::backup::{Backup, BackupFlags};
 use super::founding::{Founding, FoundingFlags, resolve_with_join_list};
 use super::identity::{Identity, IdentityFlags};
+use super::kafka::{Kafka, KafkaFlags};
 use super::setting::{self, Source as _, settings};
+use super::tiering::{Tiering, TieringFlags};
 use super::{Config, Error, Flags, file, kind, read};
 
 settings! {
@@ -15,15 +17,21 @@ settings! {
     nested {
         founding: FoundingFlags;
         identity: IdentityFlags;
+        kafka: KafkaFlags;
         backup: BackupFlags;
+        tiering: TieringFlags;
     }
     derived {
         /// Founding or joining a cluster.
         founding: Founding = founding;
         /// Additional certificates and identity providers.
         identity: Identity = identity;
+        /// Additional Kafka listeners.
+        kafka: Kafka = kafka;
         /// Continuous backup.
         backup: Backup = backup;
+        /// Tiered storage.
+        tiering: Tiering = tiering;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use kafka::limits::*;
 use machine::kafka::Code;
+use machine::limits::LARGE_KAFKA_BATCH_BYTES_MAX;
 
 use super::*;
 use crate::signed::Certificates;
@@ -63,12 +64,21 @@ async fn rejected_requests_get_codes_and_store_nothing() {
     ] {
         assert_eq!(leader.produce(topic, batch).await.code, code);
     }
-    line.ok(&["topic", "alter", "t", "--config", "max.message.bytes=99999999"]);
+    line.ok(&[
+        "topic",
+        "alter",
+        "t",
+        "--config",
+        &format!("max.message.bytes={LARGE_KAFKA_BATCH_BYTES_MAX}"),
+    ]);
     assert_eq!(
-        leader.produce("t", sized(BATCH_BYTES_MAX)).await.code,
+        leader.produce("t", sized(LARGE_KAFKA_BATCH_BYTES_MAX)).await.code,
         Code::MESSAGE_TOO_LARGE
     );
-    assert_eq!(leader.produce("t", sized(BATCH_BYTES_MAX - 200)).await.base, 0);
+    assert_eq!(
+        leader.produce("t", sized(LARGE_KAFKA_BATCH_BYTES_MAX - 200)).await.base,
+        0
+    );
     for offset in [-1, 2] {
         assert_eq!(leader.fetch(&fetch("t", offset)).await.code, Code::OFFSET_OUT_OF_RANGE);
     }

@@ -144,13 +144,14 @@ async fn join(leader: &mut Connection) -> String {
         joined = leader.call(&request).await;
     }
     let mut assignment = Vec::new();
-    (0_i16, vec![("t".to_owned(), vec![0_u32, 1, 9])]).write(&mut assignment, 0);
+    (0_i16, vec![("t".to_owned(), vec![0_u32, 1, 9])]).write(&mut assignment, kafka::Version::FIXED);
     let sync = SyncGroup {
         group: "g".into(),
         generation: joined.generation,
         member: joined.member.clone(),
         instance: None,
         assignments: vec![(joined.member.clone(), assignment.into())],
+        ..SyncGroup::default()
     };
     assert_eq!(leader.call(&sync).await.code, Code::NONE);
     let offset = Commit {

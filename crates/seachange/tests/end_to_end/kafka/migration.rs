@@ -21,7 +21,11 @@ async fn follow_redirect(old: &LocalCluster, new: &LocalCluster) -> Connection {
         [address(&coordinator.endpoint), address(&metadata.brokers[0].endpoint)],
         [expected; 2]
     );
-    let topic = metadata.topics.iter().find(|topic| topic.name == "t").unwrap();
+    let topic = metadata
+        .topics
+        .iter()
+        .find(|topic| topic.name.as_deref() == Some("t"))
+        .unwrap();
     assert_eq!(topic.partitions[1].leader, metadata.brokers[0].endpoint.node);
     // A new producer requests its id from its bootstrap server.
     let mut bootstrap = Connection::to(old, 0).await;
@@ -57,6 +61,7 @@ impl Connection {
         let request = OffsetFetch {
             group: "g".into(),
             topics: Some(vec![("t".into(), vec![0])]),
+            ..Default::default()
         };
         self.call(&request).await.topics[0].1[0].offset
     }

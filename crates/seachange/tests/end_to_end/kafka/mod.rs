@@ -4,7 +4,10 @@ mod bad_input;
 mod http;
 mod migration;
 mod permissions;
+mod protocol;
 mod records;
+mod tiering;
+mod transactions;
 
 use bytes::Bytes;
 use environment::Stream;
@@ -17,6 +20,8 @@ use seachange::demo::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::binary::{CommandLine, program, start_cluster};
+
+pub use self::transactions::use_level_3;
 
 pub const PORT: [&str; 2] = ["--kafka", "127.0.0.1:0"];
 
@@ -75,6 +80,25 @@ impl Connection {
         kafka::response::<C>(self.send_raw(&kafka::frame(1, request)).await.unwrap())
             .unwrap()
             .1
+    }
+
+    async fn call_in<C: Call>(&mut self, version: i16, request: &C) -> C::Response {
+        let frame = self.send_raw(&kafka::frame_in(version, 1, request)).await.unwrap();
+        kafka::response_in::<C>(version, frame).unwrap().1
+    }
+
+    /// Looks up an offset in partition 0.
+    async fn offset_at(&mut self, topic: &str, time_ms: i64, isolation: i8) -> ListedOffset {
+        let query = OffsetQuery {
+            time_ms,
+            ..Default::default()
+        };
+        let request = ListOffsets {
+            isolation,
+            topics: vec![(topic.into(), vec![query])],
+            ..Default::default()
+        };
+        self.call_in(10, &request).await.topics.remove(0).1.remove(0)
     }
 
     async fn produce(&mut self, topic: &str, batch: Bytes) -> Produced {

@@ -35,6 +35,18 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(crate::kafka::backfill(cluster, "orders")),
     },
     Step {
+        name: "kafka",
+        features: &[
+            Feature::Transactions,
+            Feature::TopicConfigs,
+            Feature::LargeBatches,
+            Feature::GroupLimits,
+            Feature::ScramSha512,
+            Feature::KafkaListeners,
+        ],
+        run: |cluster| Box::pin(crate::kafka::use_level_3(cluster)),
+    },
+    Step {
         name: "archive",
         features: &[Feature::UniqueValues, Feature::VersionArchive],
         run: |cluster| Box::pin(archive(cluster)),
@@ -83,6 +95,12 @@ const STEPS: &[Step] = &[
         name: "admission",
         features: &[Feature::Admission, Feature::Revocation],
         run: |cluster| Box::pin(restrict_and_revoke(cluster)),
+    },
+    // The released command line refuses to back up offloaded segments, so this step only makes segments small.
+    Step {
+        name: "tiering",
+        features: &[Feature::TieredStorage],
+        run: |cluster| Box::pin(shrink_segments(cluster)),
     },
     // This step leaves a single node.
     Step {
@@ -137,6 +155,10 @@ async fn expire(cluster: &mut LocalCluster) {
         cluster,
         &[&["app", "upgrade", "ledger", &package], &rehearse[..]].concat(),
     );
+}
+
+async fn shrink_segments(cluster: &mut LocalCluster) {
+    ok(program(), cluster, &["settings", "set", "stream-segment-bytes", "1024"]);
 }
 
 async fn drain(cluster: &mut LocalCluster) {

@@ -83,7 +83,7 @@ async fn produce(brokers: &[String], partition: u32, record: Record, environment
     let batch = batch::encode(&[(Offset(0), record)], None);
     let request = Produce {
         acks: -1,
-        topics: vec![(TOPIC.to_owned(), vec![(partition, batch)])],
+        topics: vec![(TOPIC.into(), vec![(partition, batch)])],
         ..Produce::default()
     };
     for broker in brokers {

@@ -62,7 +62,7 @@ impl<'e> Topic<'e> {
         let batch = batch::encode(&[(Offset(0), record)], Some(sequenced));
         let request = Produce {
             acks: -1,
-            topics: vec![(TOPIC.to_owned(), vec![(0, batch)])],
+            topics: vec![(TOPIC.into(), vec![(0, batch)])],
             ..Produce::default()
         };
         let response = call(self.environment, &self.leader().await?, &request).await?;
@@ -101,7 +101,7 @@ impl<'e> Topic<'e> {
         };
         let request = Fetch {
             bytes_max: FETCH_BYTES,
-            topics: vec![(TOPIC.to_owned(), vec![partition])],
+            topics: vec![(TOPIC.into(), vec![partition])],
             ..Fetch::default()
         };
         let damaged = |error: KafkaError| anyhow!("a record batch is damaged: {error:?}");
@@ -126,7 +126,7 @@ impl<'e> Topic<'e> {
     /// Returns the address of the partition's leader, which after a switch is a node of the other cluster.
     async fn leader(&self) -> anyhow::Result<String> {
         let request = Metadata {
-            topics: Some(vec![TOPIC.to_owned()]),
+            topics: Some(vec![TOPIC.into()]),
             may_create: false,
             ..Metadata::default()
         };

@@ -1,0 +1,45 @@
+//! ApiVersions: the negotiation of versions and features.
+
+use kafka::messages::{ApiRange, ApiVersions, ApiVersionsResponse, FinalizedFeature, SupportedFeature};
+use kafka::{APIS, Call, Header};
+use machine::Feature;
+use machine::kafka::Code;
+
+use super::connection::Connection;
+
+/// With version 2 of this feature (KIP-890), a producer adds partitions implicitly, and receives a new epoch after each
+/// transaction.
+const TRANSACTION_FEATURE: &str = "transaction.version";
+const TRANSACTION_VERSION: i16 = 2;
+
+impl Connection {
+    /// Builds the response frame. For an unsupported request version, it uses version 0 so that the client can retry
+    /// (KIP-511).
+    pub(super) fn api_versions(&self, mut header: Header) -> Vec<u8> {
+        let apis = APIS.iter().map(|api| ApiRange {
+            key: api.key,
+            min: api.min,
+            max: api.max,
+        });
+        let mut response = ApiVersionsResponse {
+            apis: apis.collect(),
+            ..Default::default()
+        };
+        if self.broker.cluster.catalog().has(Feature::Transactions) {
+            let (name, max) = (TRANSACTION_FEATURE.to_owned(), TRANSACTION_VERSION);
+            response.supported_features.push(SupportedFeature {
+                name: name.clone(),
+                min: 1,
+                max,
+            });
+            response
+                .finalized_features
+                .push(FinalizedFeature { name, max, min: max });
+            response.features_epoch = 1;
+        }
+        if !(0..=ApiVersions::API.max).contains(&header.version) {
+            (header.version, response.code) = (0, Code::UNSUPPORTED_VERSION);
+        }
+        header.response_frame(&response)
+    }
+}

@@ -1,0 +1,40 @@
+//! Reads the state of Kafka transactions that is not held in memory.
+
+use std::ops::Range;
+
+use machine::kafka::{self, Aborted, Transaction};
+use machine::{Offset, ReadError};
+
+use super::{Job, Reader, Readers};
+
+impl Readers {
+    /// See [`machine::Topics::aborted`].
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn aborted(&self, stream: String, offsets: Range<Offset>) -> Result<Vec<Aborted>, ReadError> {
+        self.dispatch(|reply| Job::Aborted(stream.clone(), offsets.clone(), reply))
+            .await
+    }
+
+    /// See [`machine::Topics::transactions`].
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn transactions(&self, from: String, count: usize) -> Result<Vec<(String, Transaction)>, ReadError> {
+        self.dispatch(|reply| Job::Transactions(from.clone(), count, reply))
+            .await
+    }
+}
+
+impl Reader {
+    pub(super) fn aborted(&self, stream: &str, offsets: Range<Offset>) -> Result<Vec<Aborted>, ReadError> {
+        let found = kafka::aborted(&self.shared.read().state, stream, offsets);
+        found.map_err(|error| ReadError::Unavailable(error.to_string()))
+    }
+
+    pub(super) fn transactions(&self, from: &str, count: usize) -> Result<Vec<(String, Transaction)>, ReadError> {
+        let found = kafka::transactions(&self.shared.read().state, from, count);
+        found.map_err(|error| ReadError::Unavailable(error.to_string()))
+    }
+}
