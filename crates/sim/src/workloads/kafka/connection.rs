@@ -33,7 +33,7 @@ impl Connection {
     /// Connects to the broker that leads the topic's partitions.
     pub async fn to_leader(context: &Context) -> anyhow::Result<Connection> {
         let request = Metadata {
-            topics: Some(vec![TOPIC.to_owned()]),
+            topics: Some(vec![TOPIC.into()]),
             may_create: false,
             ..Metadata::default()
         };
@@ -44,10 +44,21 @@ impl Connection {
         Connection::to(context, &broker.context("Metadata lists no leader")?.endpoint).await
     }
 
+    /// Connects to a random one of the brokers that Metadata lists. They may belong to a cluster that has taken over.
+    pub async fn to_listed(context: &Context) -> anyhow::Result<Connection> {
+        let request = Metadata {
+            topics: Some(Vec::new()),
+            ..Metadata::default()
+        };
+        let metadata = Connection::to_any(context).await?.call(&request).await?;
+        ensure!(!metadata.brokers.is_empty(), "Metadata lists no broker");
+        Connection::to(context, &context.pick(&metadata.brokers).endpoint).await
+    }
+
     pub async fn to_coordinator(context: &Context, group: &str) -> anyhow::Result<Connection> {
         let request = FindCoordinator {
             key: group.to_owned(),
-            is_of_transaction: false,
+            ..FindCoordinator::default()
         };
         let found = Connection::to_any(context).await?.call(&request).await?;
         accept("FindCoordinator", found.code)?;
@@ -75,21 +86,37 @@ impl Connection {
         self.receive::<C>(TIMEOUT).await
     }
 
+    /// Like [`Connection::call`], but in the given version.
+    pub async fn call_in<C: Call>(&mut self, version: i16, request: &C) -> anyhow::Result<C::Response> {
+        self.send_in(version, request).await?;
+        self.receive_in::<C>(version, TIMEOUT).await
+    }
+
     pub async fn send<C: Call>(&mut self, request: &C) -> anyhow::Result<()> {
+        self.send_in(C::API.last_fixed(), request).await
+    }
+
+    async fn send_in<C: Call>(&mut self, version: i16, request: &C) -> anyhow::Result<()> {
         self.sent += 1;
-        self.stream.write_all(&kafka::frame(self.sent, request)).await?;
+        self.stream
+            .write_all(&kafka::frame_in(version, self.sent, request))
+            .await?;
         Ok(self.stream.flush().await?)
     }
 
     /// Reads the response to the oldest outstanding request.
     pub async fn receive<C: Call>(&mut self, limit: Duration) -> anyhow::Result<C::Response> {
+        self.receive_in::<C>(C::API.last_fixed(), limit).await
+    }
+
+    async fn receive_in<C: Call>(&mut self, version: i16, limit: Duration) -> anyhow::Result<C::Response> {
         let read = async {
             let mut frame = vec![0; self.stream.read_u32().await? as usize];
             self.stream.read_exact(&mut frame).await.map(|_| frame)
         };
         let frame = timeout(&self.environment, limit, read).await;
         let frame = frame.map_err(|_| anyhow!("{} timed out", C::API.name))?;
-        let (correlation, response) = kafka::response::<C>(frame.context(C::API.name)?.into())?;
+        let (correlation, response) = kafka::response_in::<C>(version, frame.context(C::API.name)?.into())?;
         self.received += 1;
         // The simulated network never corrupts or reorders a stream, and the run reports a panic as a violation.
         assert_eq!(correlation, self.received, "Kafka responses are out of order");

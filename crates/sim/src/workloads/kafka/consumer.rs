@@ -108,6 +108,7 @@ impl<'w> Consumer<'w> {
                 instance: None,
                 protocol_type: "simulator".to_owned(),
                 protocols: vec![("round-robin".to_owned(), subscription)],
+                ..JoinGroup::default()
             };
             coordinator.send(&request).await?;
             let limit = TIMEOUT + Duration::from_millis(REBALANCE_MS.into());
@@ -137,6 +138,7 @@ impl<'w> Consumer<'w> {
             member: self.member.clone(),
             instance: None,
             assignments: assignments.collect(),
+            ..SyncGroup::default()
         };
         let synced = coordinator.call(&request).await?;
         self.accept("SyncGroup", synced.code)?;
@@ -151,6 +153,7 @@ impl<'w> Consumer<'w> {
         let request = OffsetFetch {
             group: GROUP.to_owned(),
             topics: Some(vec![(TOPIC.to_owned(), partitions)]),
+            ..OffsetFetch::default()
         };
         let response = coordinator.call(&request).await?;
         accept("OffsetFetch", response.code)?;
@@ -192,7 +195,7 @@ impl<'w> Consumer<'w> {
             wait_ms_max: FETCH_WAIT_MS,
             bytes_min: 1,
             bytes_max: FETCH_BYTES,
-            topics: vec![(TOPIC.to_owned(), partitions.collect())],
+            topics: vec![(TOPIC.into(), partitions.collect())],
             ..Fetch::default()
         };
         let ends = self.model.lock().partitions.each_ref().map(|it| it.end());
@@ -276,6 +279,7 @@ impl<'w> Consumer<'w> {
         let leaving = Leaving {
             member: std::mem::take(&mut self.member),
             instance: None,
+            reason: None,
         };
         let request = LeaveGroup {
             group: GROUP.to_owned(),

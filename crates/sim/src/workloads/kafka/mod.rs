@@ -1,11 +1,13 @@
-//! Idempotent producers write to a topic and a consumer group reads it, over the Kafka protocol.
+//! Idempotent producers write to a topic and a consumer group reads it, over the Kafka protocol. From level 3 on, a
+//! transactional producer runs beside them.
 
 mod connection;
 mod consumer;
 mod model;
 mod producer;
+mod transactions;
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{try_join_all, try_join3};
 use kafka::messages::{CreateTopics, NewTopic};
 use machine::Feature;
 use machine::kafka::Code;
@@ -35,7 +37,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
         Ok(())
     };
     let consumers = try_join_all((0..CONSUMERS).map(|_| Consumer::new(context, &model).run()));
-    try_join(producers, consumers).await.map(drop)
+    try_join3(producers, consumers, transactions::run(context))
+        .await
+        .map(drop)
 }
 
 /// The reason for which a client abandons its current request.
@@ -77,18 +81,22 @@ async fn create_topic(context: &Context) -> anyhow::Result<()> {
     } else {
         [("message.timestamp.type", "LogAppendTime"), ("retention.ms", "-1")]
     };
+    create(context, TOPIC, PARTITIONS.into(), &configs).await
+}
+
+async fn create(context: &Context, name: &str, partitions: i32, configs: &[(&str, &str)]) -> anyhow::Result<()> {
     let topic = NewTopic {
-        name: TOPIC.to_owned(),
-        partitions: PARTITIONS.into(),
-        configs: configs.map(|(name, value)| (name.into(), Some(value.into()))).to_vec(),
+        name: name.to_owned(),
+        partitions,
+        configs: Vec::from_iter(configs.iter().map(|&(name, value)| (name.into(), Some(value.into())))),
         ..NewTopic::default()
     };
     let request = CreateTopics {
         topics: vec![topic],
         ..CreateTopics::default()
     };
-    let response = Connection::to_any(context).await?.call(&request).await?;
-    match response.topics.first().map(|(_, outcome)| outcome.code) {
+    let response = Connection::to_listed(context).await?.call(&request).await?;
+    match response.topics.first().map(|topic| topic.code) {
         Some(Code::TOPIC_ALREADY_EXISTS) => Ok(()),
         Some(code) => accept("CreateTopics", code),
         None => anyhow::bail!("CreateTopics returned no topic"),

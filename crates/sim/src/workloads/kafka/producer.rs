@@ -114,7 +114,7 @@ impl<'w> Producer<'w> {
         let batch = if self.number == 0 { with_snappy(&batch) } else { batch };
         Produce {
             acks: -1,
-            topics: vec![(TOPIC.to_owned(), vec![(partition as u32, batch)])],
+            topics: vec![(TOPIC.into(), vec![(partition as u32, batch)])],
             ..Produce::default()
         }
     }

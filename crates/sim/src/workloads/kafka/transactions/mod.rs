@@ -1,0 +1,82 @@
+//! A transactional producer writes each transaction's number to a plain topic and a compacted one, and commits it as a
+//! group's offset. `read_committed` consumers check that a transaction takes effect everywhere or nowhere.
+
+mod producer;
+mod reader;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::{try_join, try_join_all};
+use kafka::messages::OffsetFetch;
+use machine::Feature;
+use parking_lot::Mutex;
+
+use self::producer::Producer;
+use super::connection::{Connection, accept};
+use crate::oracles::watch::Finding;
+use crate::workloads::context::{Context, ensure};
+
+const ISOLATED: &str = "consumers see only committed Kafka transactions, once each";
+const ATOMIC: &str = "a Kafka transaction takes effect everywhere or nowhere";
+const FENCED: &str = "a fenced Kafka producer cannot commit";
+
+const PLAIN: &str = "payments";
+const COMPACTED: &str = "balances";
+/// Every transaction writes to partition 0 of these topics.
+const TOPICS: [&str; 2] = [PLAIN, COMPACTED];
+const GROUP: &str = "transactions";
+
+/// What the producer knows about a transaction whose commit it has requested. Any other one must not be visible.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Commit {
+    Requested,
+    Acknowledged,
+}
+
+#[derive(Default)]
+struct Model {
+    commits: BTreeMap<i64, Commit>,
+    /// Whether the producer has stopped, and has left no transaction open.
+    is_finished: bool,
+}
+
+pub(super) async fn run(context: &Context) -> Result<(), Finding> {
+    if !context.reaches(Feature::Transactions).await {
+        return Ok(());
+    }
+    // With these configs, clock skew cannot cause a record to be rejected or to expire.
+    let plain = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", "-1")];
+    let compacted = [plain[0], ("cleanup.policy", "compact"), ("min.compaction.lag.ms", "0")];
+    context.retry(|| super::create(context, PLAIN, 1, &plain)).await;
+    context.retry(|| super::create(context, COMPACTED, 1, &compacted)).await;
+
+    let model = Mutex::new(Model::default());
+    let readers = try_join_all(TOPICS.map(|topic| reader::run(context, &model, topic)));
+    let ((), seen) = try_join(Producer::run(context, &model), readers).await?;
+    let commits = std::mem::take(&mut model.lock().commits).into_iter();
+    let acknowledged: BTreeSet<i64> = commits
+        .filter(|it| it.1 == Commit::Acknowledged)
+        .map(|it| it.0)
+        .collect();
+    ensure(seen[0] == seen[1] && seen[0].is_superset(&acknowledged), ATOMIC, || {
+        format!("{acknowledged:?} were acknowledged, and the topics have {seen:?}")
+    })?;
+    let (offset, last) = (context.retry(|| committed_offset(context)).await, seen[0].last());
+    ensure(offset == last.copied().unwrap_or(-1), ATOMIC, || {
+        format!("the last transaction in the topics is {last:?}, but the group's offset is {offset}")
+    })
+}
+
+async fn committed_offset(context: &Context) -> anyhow::Result<i64> {
+    let request = OffsetFetch {
+        group: GROUP.to_owned(),
+        topics: Some(vec![(PLAIN.to_owned(), vec![0])]),
+        requires_stable: true,
+        ..OffsetFetch::default()
+    };
+    let mut coordinator = Connection::to_coordinator(context, GROUP).await?;
+    let response = coordinator.call_in(7, &request).await?;
+    let found = response.topics.into_iter().flat_map(|(_, offsets)| offsets).next();
+    let found = found.ok_or_else(|| anyhow::anyhow!("OffsetFetch returned no partition"))?;
+    accept("OffsetFetch", found.code).map(|()| found.offset)
+}
