@@ -33,7 +33,7 @@ impl Machine {
                     let reason = format!("upload {upload} of stream {stream} is not in progress");
                     return Ok(refused("offload_rejected", reason));
                 };
-                if let Some(reason) = self.misplaced(&segment) {
+                if let Some(reason) = self.unready_voter().or_else(|| self.misplaced(&segment)) {
                     return Ok(refused("offload_rejected", reason));
                 }
                 self.tiering_mut().uploading.remove(&stream);

@@ -19,6 +19,10 @@ impl Proposer {
         Proposer { leader, local }
     }
 
+    pub fn is_leader(&self) -> bool {
+        self.local.status().leader == Some(self.node())
+    }
+
     /// Returns the id of the node on whose behalf the entries are proposed.
     pub fn node(&self) -> NodeId {
         self.leader.peers().node()

@@ -18,7 +18,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of times that an upload writes and reads back a block before it fails.
 const STORE_ATTEMPTS: usize = 3;
-const PROBE_CONTENTS: &[u8] = b"SEAPROB\n";
+const MARKER_CONTENTS: &[u8] = b"SEAPROB\n";
 
 /// The part of a bucket that belongs to one cluster. No other key can be addressed through it.
 #[derive(Clone)]
@@ -102,18 +102,20 @@ impl Bucket {
         self.run(&key, PROBE_TIMEOUT, self.store.download(&key)).await.map(drop)
     }
 
-    /// Checks that an object can be written and read. `name` is unique to this node, whose key file may differ from
-    /// those of the other nodes during a rotation.
-    pub async fn probe_access(&self, name: &str) -> Result<(), Error> {
-        let key = format!("{KEY_PREFIX}/{}/_probes/{name}", self.cluster.name());
-        let probe = async {
-            match self.store.download(&key).await {
-                Err(error) if !matches!(error, ObjectError::Unavailable(_)) => {}
-                read => return read.map(drop),
-            }
-            self.store.put(&key, PROBE_CONTENTS.to_vec()).await?;
-            self.store.download(&key).await.map(drop)
-        };
-        self.run(&key, PROBE_TIMEOUT, probe).await
+    fn marker_key(&self) -> String {
+        format!("{KEY_PREFIX}/{}/_marker", self.cluster.name())
+    }
+
+    /// Checks that the marker exists and can be decrypted. Only the leader writes it, so a node that finds it shares the
+    /// leader's bucket.
+    pub async fn probe_marker(&self) -> Result<(), Error> {
+        let key = self.marker_key();
+        self.run(&key, PROBE_TIMEOUT, self.store.download(&key)).await.map(drop)
+    }
+
+    pub async fn write_marker(&self) -> Result<(), Error> {
+        let key = self.marker_key();
+        let write = self.store.put(&key, MARKER_CONTENTS.to_vec());
+        self.run(&key, PROBE_TIMEOUT, write).await
     }
 }

@@ -1,6 +1,7 @@
 //! The leader's task. It uploads closed segments, retires trimmed ones, and deletes retired objects.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
@@ -51,8 +52,7 @@ impl Offloader {
         let (status, mut delay) = (self.tier.status(), POLL_INTERVAL);
         while self.watch.pause(delay).await {
             let uploaded = match self.retire().await {
-                // Every attempt adds a record, so none is made while the bucket is known to be unusable.
-                Ok(()) if status.is_failing(Activity::Probe) => Ok(0),
+                Ok(()) if !self.has_bucket() => Ok(0),
                 Ok(()) => self.upload_all(bucket).await,
                 Err(error) => Err(error),
             };
@@ -73,6 +73,11 @@ impl Offloader {
             self.tier.status().record(Activity::Delete, &deleted);
             delay = if deleted == Ok(true) { Duration::ZERO } else { interval };
         }
+    }
+
+    /// Returns whether this node is known to have the cluster's bucket.
+    fn has_bucket(&self) -> bool {
+        self.tier.status().is_probed.load(Ordering::Acquire)
     }
 
     fn state(&self) -> Arc<State> {
@@ -106,6 +111,10 @@ impl Offloader {
             return Err(Error::Failed(format!(
                 "voter {name} has not reported that it can read the bucket; start it with the same --tiering-url"
             )));
+        }
+        // Every attempt adds a record to the state, so a bucket that rejects writes must fail before that.
+        if !due.is_empty() && self.tier.status().is_failing(Activity::Upload) {
+            bucket.write_marker().await?;
         }
         let uploads = futures::stream::iter(due).map(|closed| self.upload_unless_trimmed(bucket, closed));
         let results: Vec<_> = uploads.buffer_unordered(CONCURRENT_SEGMENTS).collect().await;
@@ -171,7 +180,8 @@ impl Offloader {
         let (state, now) = (self.state(), self.clocks.log_time());
         let age = |retired: &Retired| Duration::from_millis(now.0.saturating_sub(retired.time.0));
         let old = (state.retired.values()).filter(|retired| age(retired) >= self.options.deletion_delay);
-        if old.clone().next().is_none() {
+        // A deletion in another bucket would succeed, and the objects would then be forgotten.
+        if old.clone().next().is_none() || !self.has_bucket() {
             return Ok(false);
         }
         let restorable = self.oldest_restorable().await?;

@@ -1,9 +1,11 @@
 //! Probes the bucket, and reports through the log whether this node can read it.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use environment::objects::ObjectError;
 use machine::tiering::{Report, State};
-use machine::{Body, Feature, Index, NodeId};
+use machine::{Body, Feature, Index};
 use store::streams::tiering::BlockRef;
 use tracing::warn;
 
@@ -25,7 +27,7 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
             continue;
         }
         let was_ready = summary.tiering.ready.contains(&node);
-        let probed = probe(&tier, &summary.tiering, node).await;
+        let probed = probe(&tier, &summary.tiering, proposer.is_leader()).await;
         let is_ready = match &probed {
             Ok(()) => true,
             Err(Error::NotConfigured) if !was_ready => return,
@@ -34,6 +36,7 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
             Err(error) => was_ready && !error.is_wrong_contents(),
         };
         tier.status().record(Activity::Probe, &probed);
+        tier.status().is_probed.store(probed.is_ok(), Ordering::Release);
         if is_ready != was_ready {
             let report = Body::ReportTiering(Report { node, is_ready });
             if let Err(error) = proposer.propose(report).await {
@@ -46,18 +49,34 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
     }
 }
 
-/// Reads an object that the cluster has stored, which shows that this node has the same bucket and key. The oldest
-/// object is tried too, so that one lost object does not stop all uploads.
-async fn probe(tier: &Tier, state: &State, node: NodeId) -> Result<(), Error> {
+/// Reads the newest and the oldest object that the cluster has stored, which shows that this node has the same bucket and
+/// the keys. One of them may be missing or damaged, so that one lost object does not stop all uploads.
+async fn probe(tier: &Tier, state: &State, is_leader: bool) -> Result<(), Error> {
     let bucket = tier.bucket()?;
     let newest = state.stored().max_by_key(|segment| segment.upload);
     let oldest = state.stored().min_by_key(|segment| segment.upload);
     let [newest, oldest] = [newest, oldest].map(|segment| BlockRef::new(segment?.clone(), 0));
     let Some((newest, oldest)) = newest.zip(oldest) else {
-        return bucket.probe_access(&node.to_string()).await;
+        return match bucket.probe_marker().await {
+            // A node that is ready has found a marker, so a second one would be in another bucket.
+            Err(error) if error.is_wrong_contents() && is_leader && state.ready.is_empty() => {
+                bucket.write_marker().await?;
+                bucket.probe_marker().await
+            }
+            probed => probed,
+        };
     };
-    match bucket.probe_block(&newest).await {
-        Err(error) if error.is_wrong_contents() => bucket.probe_block(&oldest).await.map_err(|_| error),
-        probed => probed,
+    let is_lost = |error: &Error| {
+        matches!(
+            error,
+            Error::Object {
+                error: ObjectError::NotFound | ObjectError::Damaged(_),
+                ..
+            }
+        )
+    };
+    match (bucket.probe_block(&newest).await, bucket.probe_block(&oldest).await) {
+        (Ok(()), Err(error)) | (Err(error), Ok(())) if is_lost(&error) => Ok(()),
+        (newest, oldest) => newest.and(oldest),
     }
 }

@@ -1,6 +1,7 @@
 //! The failures and counters of tiered storage on one node.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use environment::metrics::Counter;
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ impl Activity {
 #[derive(Default)]
 pub(crate) struct Status {
     errors: Mutex<BTreeMap<Activity, String>>,
+    /// Whether this process's last probe has succeeded. Until the first one has, its bucket may be the wrong one.
+    pub is_probed: AtomicBool,
     pub uploaded_bytes: Counter,
     pub downloaded_bytes: Counter,
     pub failures: Counter,

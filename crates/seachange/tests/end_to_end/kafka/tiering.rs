@@ -366,3 +366,22 @@ async fn application_stream_is_read_from_encrypted_s3() {
     assert!(values(leader.fetch(&fetch("flights.late", 0)).await)[0].starts_with("0 "));
     assert_complete_over_kafka(&mut leader).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_bucket_is_detected_before_any_upload() {
+    let scratch = tempfile::tempdir().unwrap();
+    let flags = ["--tiering-url", &url(scratch.path(), "a")];
+    let cluster = start_cluster(program(), 1, &flags, &environment::real::environment()).await;
+    until("the marker", || {
+        scratch.path().join("a").exists() && !files(&scratch.path().join("a")).is_empty()
+    })
+    .await;
+    let (line, elsewhere) = (CommandLine::of(&cluster), url(scratch.path(), "b"));
+    let flags = ["--join", cluster.nodes()[0].peer(), "--tiering-url", &elsewhere];
+    let node = NodeProcess::start_with(&scratch.path().join("data"), "b", &flags);
+    until("the failed probe", || {
+        line.ok(&["status"]).contains("node b cannot access")
+    })
+    .await;
+    assert!(has_finding(node.http()).await);
+}
