@@ -164,17 +164,18 @@ class Features(unittest.TestCase):
             },
             password("PLAIN", token),
             password("SCRAM-SHA-256", token),
+            password("SCRAM-SHA-512", token),
         ):
             self.assertEqual(
                 [self.produce(topic, ["a"], way) for topic in ("t", "other")], [set(), {"TOPIC_AUTHORIZATION_FAILED"}]
             )
         reader = self.consumer("t", way)
-        self.assertEqual([record.value() for record in reader.consume(4, 60)], [b"a"] * 4)
+        self.assertEqual([record.value() for record in reader.consume(5, 60)], [b"a"] * 5)
         reader.close()
         self.assertEqual(
             self.consumer("t", way | {"group.id": "H"}).poll(60).error().name(), "GROUP_AUTHORIZATION_FAILED"
         )
-        for mechanism in ("PLAIN", "SCRAM-SHA-256"):
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
             errors = []
             eve = Producer(self.config | password(mechanism, token + "0") | {"error_cb": errors.append})
             until("a refusal", lambda: eve.poll(0) and "not taken" in str(errors))

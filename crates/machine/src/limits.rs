@@ -172,7 +172,7 @@ pub const ACTIVE_GROUPS_MAX: usize = 10_000;
 /// The limit that replaces [`GROUP_BYTES_MAX`] from level 3 on.
 pub const LARGE_GROUP_BYTES_MAX: usize = 16 << 20;
 /// The limit that replaces [`GROUP_OFFSETS_MAX`] from level 3 on.
-pub const TOPIC_OFFSETS_MAX: usize = 500_000;
+pub const TOPIC_OFFSETS_MAX: usize = 250_000;
 /// The maximum number of named consumers and group offsets in streams, from level 3 on. Only [`CONSUMERS_MAX`] of them
 /// can be named consumers that no group has created.
 pub const STREAM_OFFSETS_MAX: usize = 50_000;

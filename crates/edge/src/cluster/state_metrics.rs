@@ -31,17 +31,18 @@ pub(super) async fn text(api: &Api) -> String {
     let (cluster, catalog) = (api.cluster.clone(), api.cluster.catalog());
     let partitions: usize = catalog.topics.values().map(|topic| topic.partitions as usize).sum();
     let bytes = (partitions + cluster.consumers().iter().count()) * ITEM_BYTES;
-    let mut page = api.workers.run_if_large(bytes, move || page(&*cluster).text()).await;
+    let topics = api.topics.clone();
+    let render = move || {
+        let mut page = page(&*cluster);
+        let open = topics.map_or(0, |topics| topics.state().1.open_transactions.len());
+        let help = "Open Kafka transactions in the cluster.";
+        page.gauge("seachange_kafka_transactions_open", help).is(open);
+        page.text()
+    };
+    let mut page = api.workers.run_if_large(bytes, render).await;
     let mut rest = Page::default();
     super::expiry::add_metrics(api, &mut rest);
     api.kafka_metrics.write(&mut rest);
-    let open = api
-        .topics
-        .as_ref()
-        .map(|topics| topics.state().1.open_transactions.len());
-    let help = "Open Kafka transactions in the cluster.";
-    rest.gauge("seachange_kafka_transactions_open", help)
-        .is(open.unwrap_or(0));
     page.push_str(&rest.text());
     page
 }

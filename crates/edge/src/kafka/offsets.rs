@@ -174,6 +174,8 @@ impl Connection {
                 found.code = Code::UNSTABLE_OFFSET_COMMIT;
             } else if let (Code::NONE, Ok((_, stream))) = (code, find(&catalog, topic, partition)) {
                 found.offset = consumers.get(&stream, name).map_or(-1, |it| it.offset.0 as i64);
+                // This is the epoch of the last consumed record, and every stored batch has epoch 0.
+                found.leader_epoch = if found.offset < 0 { -1 } else { 0 };
                 found.metadata = metadata.remove(&stream).unwrap_or_default();
             }
             found

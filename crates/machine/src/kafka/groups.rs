@@ -89,7 +89,7 @@ impl ApplyContext<'_, '_> {
         let is_one_more = if self.machine.catalog.has(Feature::GroupLimits) {
             let is_active = |group: &Group| !group.members.is_empty();
             let active = || groups.values().filter(|group| is_active(group)).count();
-            is_active(group) && !before.is_some_and(is_active) && active() >= max
+            is_active(group) && !before.is_some_and(is_active) && groups.len() >= max && active() >= max
         } else {
             before.is_none() && groups.len() >= max
         };

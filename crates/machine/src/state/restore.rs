@@ -55,7 +55,6 @@ pub fn restore_row(
     // Admissions and revocations remain, so that a restore does not let an excluded machine in.
     catalog.cluster.certificates.members.clear();
     catalog.cluster.backup_configurations.clear();
-    catalog.cluster.scram_sha512.clear();
     if catalog.cluster.admission.restricted {
         catalog.cluster.admission.names.insert(founder.name.clone());
     }
@@ -82,6 +81,7 @@ pub fn restore_row(
     }
     if !keeps_tokens && catalog.has(Feature::Access) {
         catalog.cluster.access.forget_tokens();
+        catalog.cluster.scram_sha512.clear();
     }
     // Without this feature, a cursor contains no history id and identifies its feed by `since` alone. Change `since` to
     // invalidate existing cursors, which may point past the end of the backup.

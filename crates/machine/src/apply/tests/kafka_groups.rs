@@ -249,15 +249,17 @@ fn group_can_subscribe_to_many_topics() {
 fn only_groups_with_members_count() {
     let mut run = Run::at(Level(3));
     run.create("t", 1, &[]);
-    let mut failures = |step: GroupStep| {
-        let operations = (0..=ACTIVE_GROUPS_MAX).map(|number| Operation::Group {
+    let mut failures = |numbers: std::ops::Range<usize>, step: GroupStep| {
+        let operations = numbers.map(|number| Operation::Group {
             group: number.to_string(),
             step: step.clone(),
         });
         Vec::from_iter(run.operate_all(operations).into_iter().filter_map(Result::err))
     };
-    assert_eq!(failures(commit(None, "t", 1)), []);
-    assert_eq!(failures(join("a", None, &["range"])), [Code::GROUP_MAX_SIZE_REACHED]);
+    let (max, join) = (ACTIVE_GROUPS_MAX, join("a", None, &["range"]));
+    assert_eq!(failures(1..max, join.clone()), []);
+    assert_eq!(failures(max..2 * max, commit(None, "t", 1)), []);
+    assert_eq!(failures(max..max + 2, join), [Code::GROUP_MAX_SIZE_REACHED]);
 }
 
 #[test]

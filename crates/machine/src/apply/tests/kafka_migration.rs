@@ -522,7 +522,7 @@ fn open_transaction_continues_after_a_switch() {
 }
 
 #[test]
-fn stopped_migration_aborts_copied_transactions() {
+fn changed_copy_aborts_its_open_transactions() {
     let (mut blue, mut green) = clusters();
     blue.create("a", 1, &COMPACT);
     let producer = blue.init("x", None).unwrap();
@@ -532,7 +532,10 @@ fn stopped_migration_aborts_copied_transactions() {
     green.catch_up_with(&blue).unwrap();
     green.stop_migration(change);
     green.clean_after(1);
-    assert_eq!(green.committed("a"), "2.");
+    assert_eq!(green.committed("a"), "");
+    green.operate(keyed("a", None, &["own=3"])).unwrap();
+    green.clean_after(1);
+    assert_eq!(green.committed("a"), "23.");
 }
 
 #[test]

@@ -34,7 +34,8 @@ impl State {
     }
 
     /// Returns transactions that are open in a partition but have no transactional id here, so that no producer can end
-    /// them. They remain in a copied topic when its migration ends without a takeover.
+    /// them. They remain in a copied topic when its migration ends without a takeover. A later migration can still
+    /// bring their outcome, unless a client has changed the copy.
     fn orphans<'c>(&self, catalog: &'c Catalog) -> Vec<(&'c Topic, String, u64)> {
         if catalog.topic_copies.topics.is_empty() {
             return Vec::new();
@@ -45,7 +46,8 @@ impl State {
             .filter(|(_, producer)| !known.contains(producer));
         let found = orphans.filter_map(|(stream, producer)| {
             let (topic, _) = catalog.partition_of(stream)?;
-            (!catalog.is_topic_frozen(&topic.name)).then(|| (topic, stream.to_owned(), producer))
+            let is_changed = catalog.topic_copies.topics.get(&topic.name)?.is_modified;
+            (is_changed && !catalog.is_topic_frozen(&topic.name)).then(|| (topic, stream.to_owned(), producer))
         });
         found.take(ABORTS_MAX).collect()
     }

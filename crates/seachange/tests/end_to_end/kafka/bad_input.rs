@@ -189,6 +189,16 @@ async fn only_authentication_is_served_without_credentials() {
         bob.fetch(&fetch("audit.v1", 0)).await.code,
         Code::TOPIC_AUTHORIZATION_FAILED
     );
+    // After version 0 of the handshake, SASL messages have only a length prefix.
+    let (mut old, mechanism, message) = (
+        Connection::to(&cluster, 0).await,
+        "PLAIN".into(),
+        format!("\0bob\0{token}"),
+    );
+    assert_eq!(old.call_in(0, &SaslHandshake { mechanism }).await.code, Code::NONE);
+    let raw = [&(message.len() as u32).to_be_bytes(), message.as_bytes()].concat();
+    assert_eq!(old.send_raw(&raw).await, Some(Bytes::new()));
+    assert!(old.send_raw(&metadata).await.is_some());
     let tokens = crate::served::json_of(&admin.ok(&["token", "list", "--json"]));
     admin.ok(&["token", "revoke", tokens["tokens"][1]["id"].as_str().unwrap()]);
     assert_eq!(bob.send_raw(&metadata).await, None);

@@ -56,7 +56,7 @@ impl Connection {
     }
 }
 
-/// Leaves an aborted and an open transaction in a topic with configs of level 3, and a token with SCRAM-SHA-512 keys.
+/// Leaves an aborted and an open transaction in a topic with configs of level 3.
 pub async fn use_level_3(cluster: &LocalCluster) {
     let line = CommandLine::of(cluster);
     let configs = [
@@ -66,7 +66,6 @@ pub async fn use_level_3(cluster: &LocalCluster) {
         "compression.zstd.level=3",
     ];
     line.ok(&[&["topic", "create", "payments"], &configs[..]].concat());
-    line.ok(&["token", "create", "payer"]);
     let mut leader = Connection::to_leader(cluster).await;
     let aborted = leader.init().await;
     assert_eq!(leader.write(&aborted, "payments", ("k", "v")).await.base, 0);

@@ -41,7 +41,6 @@ const STEPS: &[Step] = &[
             Feature::TopicConfigs,
             Feature::LargeBatches,
             Feature::GroupLimits,
-            Feature::ScramSha512,
             Feature::KafkaListeners,
         ],
         run: |cluster| Box::pin(crate::kafka::use_level_3(cluster)),
@@ -88,7 +87,12 @@ const STEPS: &[Step] = &[
     Step {
         name: "grants",
         // The released command line takes a backup after every step, and then reads the audit log.
-        features: &[Feature::CollectionGrants, Feature::BackupRight, Feature::BackupAudit],
+        features: &[
+            Feature::CollectionGrants,
+            Feature::BackupRight,
+            Feature::BackupAudit,
+            Feature::ScramSha512,
+        ],
         run: |cluster| Box::pin(grant_collection(cluster)),
     },
     Step {
