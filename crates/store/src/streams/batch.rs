@@ -59,6 +59,14 @@ pub fn encode<'e>(time: TimeMs, mut events: impl Iterator<Item = EventView<'e>>,
     count
 }
 
+/// Returns a capacity with which [`encode`] rarely has to grow its buffer.
+pub(super) fn estimate_size<'e>(events: impl Iterator<Item = EventView<'e>>) -> usize {
+    /// The typical upper bound on a record's lengths, deltas and attributes.
+    const RECORD_OVERHEAD: usize = 16;
+    let sizes = events.map(|event| RECORD_OVERHEAD + event.key.map_or(0, <[u8]>::len) + event.value.len());
+    HEADER_BYTES + sizes.sum::<usize>()
+}
+
 fn encode_record(event: &EventView<'_>, time: TimeMs, offset_delta: i64, out: &mut Vec<u8>) {
     let time_delta = event.time.0.wrapping_sub(time.0) as i64;
     let (key, value) = (event.key, Some(event.value));

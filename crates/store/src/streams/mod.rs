@@ -257,7 +257,7 @@ impl Streams {
         if events.clone().next().is_none() {
             return Ok(());
         }
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(batch::estimate_size(events.clone()));
         batch::encode(time, events, &mut bytes);
         self.append_batch(stream, expected, bytes)
     }
