@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use environment::{real, timeout};
 use kafka::Uuid;
 use machine::kafka::Code;
 use machine::limits::LARGE_KAFKA_BATCH_BYTES_MAX;
@@ -22,16 +23,17 @@ impl Connection {
 
     /// Polls Metadata until the response satisfies `is_expected`.
     async fn metadata_until(&mut self, is_expected: impl Fn(&MetadataResponse) -> bool) -> MetadataResponse {
+        let environment = real::environment();
         let poll = async {
             loop {
                 let response = self.call_in(13, &Metadata::default()).await;
                 if is_expected(&response) {
                     return response;
                 }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                environment.sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), poll).await.unwrap()
+        timeout(&environment, Duration::from_secs(60), poll).await.unwrap()
     }
 
     async fn create(&mut self, name: &str, configs: &[(&str, &str)]) -> CreatedTopic {
@@ -138,7 +140,7 @@ async fn backlog_is_fetched_without_waiting() {
             ..fetch(topic, 0)
         };
         request.topics[0].1[0].bytes_max = 1000;
-        let fetched = tokio::time::timeout(Duration::from_secs(20), leader.fetch(&request)).await;
+        let fetched = timeout(&real::environment(), Duration::from_secs(20), leader.fetch(&request)).await;
         assert!((1..250_000).contains(&fetched.unwrap().batches.len()));
         for (time_ms, offset) in [(1500, 500), (5000, 1000), (-3, 1999), (10_000, -1)] {
             assert_eq!(

@@ -334,8 +334,7 @@ async fn application_stream_is_read_from_encrypted_s3() {
     let Some(server) = S3Server::start(server_directory.path()) else {
         return skip("tiered storage in S3", s3_server::MISSING).unwrap();
     };
-    let [key, credentials] =
-        [scratch.path().join("key"), server.credentials_file().into()].map(|it| it.display().to_string());
+    let [key, credentials] = [scratch.path().join("key"), server.credentials_file()].map(|it| it.display().to_string());
     assert_eq!(
         run(Command::new(program()).args(["backup", "key", "--out", &key])).code,
         0
