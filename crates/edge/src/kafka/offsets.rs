@@ -157,7 +157,9 @@ impl Connection {
         let open = broker.topics.state().1.open_transactions;
         let staged = open.values().filter(|_| requires_stable);
         let staged = staged.filter_map(|transaction| transaction.offsets.get(name)).flatten();
-        let unstable: BTreeSet<_> = staged.map(|it| (it.topic.as_str(), it.partition)).collect();
+        let unstable: BTreeSet<_> = staged
+            .map(|it| (it.committed.topic.as_str(), it.committed.partition))
+            .collect();
         let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
         let permission = group_permission(name);
         let may_read = |_: &_| broker.authenticator.is_still_allowed(&self.client, &permission);

@@ -40,7 +40,7 @@ impl ApplyContext<'_, '_> {
         let bytes_max = bytes_max(&step, limits.group_bytes);
         let before = self.machine.kafka.groups.get(name).cloned();
         let mut group = before.as_deref().cloned().unwrap_or_default();
-        let mut moves = OffsetUpdates::new();
+        let (mut moves, mut committed) = (OffsetUpdates::new(), Vec::new());
         match step {
             GroupStep::Join { member, .. } if member.protocols.len() > limits::GROUP_PROTOCOLS_MAX => {
                 return Err(Code::INCONSISTENT_GROUP_PROTOCOL.into());
@@ -57,7 +57,8 @@ impl ApplyContext<'_, '_> {
             GroupStep::Settle { generation } => group.settle(generation),
             GroupStep::Commit { by, offsets } => {
                 may_commit(&group, by.as_ref(), &offsets)?;
-                moves = self.checked_moves(caller, name, &mut group, offsets)?;
+                moves = self.checked_moves(caller, name, &mut group, offsets.clone())?;
+                committed = offsets;
             }
             GroupStep::Delete => return self.delete_group(caller, name, before.as_deref()).map(|()| 0),
         }
@@ -70,6 +71,7 @@ impl ApplyContext<'_, '_> {
             self.save_group(name, group, before.is_none().then_some(Expiry::RECHECK_MS))?;
         }
         self.move_consumers(name, moves);
+        self.supersede_staged_offsets(name, &committed)?;
         Ok(generation)
     }
 
@@ -114,7 +116,7 @@ impl ApplyContext<'_, '_> {
         caller: Option<&Caller>,
         name: &str,
         member: Option<&Identity>,
-        offsets: &[Committed],
+        offsets: Vec<Committed>,
     ) -> Result<(), KafkaError> {
         self.require_group(caller, name)?;
         let group = self.machine.kafka.groups.get(name);
@@ -122,7 +124,7 @@ impl ApplyContext<'_, '_> {
         if let Some(member) = member {
             group.current(member)?;
         }
-        self.checked_moves(caller, name, &mut group, offsets.to_vec()).map(drop)
+        self.checked_moves(caller, name, &mut group, offsets).map(drop)
     }
 
     /// Applies the offsets of a transaction that commits. Those of deleted topics are dropped.
@@ -238,6 +240,7 @@ impl ApplyContext<'_, '_> {
             let permission = source.commit_permission(name);
             self.require(caller, &permission, Code::GROUP_AUTHORIZATION_FAILED)?;
         }
+        self.drop_staged_offsets(|group, _| group == name)?;
         Ok(self.forget_group(name, |_| true)?)
     }
 

@@ -37,7 +37,7 @@ pub use model::operation::{
 pub use model::state::{AppendTimes, Extent, State};
 pub use model::topic::{ChangeTopic, Topic, TopicStep, replies_of};
 pub use model::transaction::{
-    Aborted, ProducerEpoch, Transaction, TransactionRole, TransactionStatus, TransactionStep,
+    Aborted, ProducerEpoch, StagedOffset, Transaction, TransactionRole, TransactionStatus, TransactionStep,
 };
 pub use source::{COMMANDS, Source};
 pub use transactions::{aborted, transactions};

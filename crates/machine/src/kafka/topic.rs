@@ -248,7 +248,8 @@ impl Machine {
     }
 
     pub(super) fn delete_topic(&mut self, index: Index, topic: &Topic, world: &mut World<'_>) -> Result<(), Stop> {
-        ApplyContext::new(self, index, world).drop_staged_offsets(&topic.name)?;
+        // The offsets in open transactions must not apply to a new topic of the same name.
+        ApplyContext::new(self, index, world).drop_staged_offsets(|_, staged| staged.committed.topic == topic.name)?;
         // The rows of a compacted topic are deleted incrementally after the topic has been removed.
         for stream in topic.streams() {
             self.consumers.remove_all(&stream);

@@ -69,11 +69,12 @@ impl Machine {
     }
 
     /// Resumes serving after the other cluster has been lost. The other cluster's activity since the handover is
-    /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired, and
-    /// timers that became due in the meantime are deleted.
+    /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired,
+    /// transactional producers are fenced, and timers that became due in the meantime are deleted.
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
+        self.fence_transactions(index, world)?;
         let catalog = self.catalog_mut();
         catalog.continue_indexes_of_successor(index);
         catalog.cluster.service.fences += 1;

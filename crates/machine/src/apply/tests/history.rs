@@ -33,7 +33,7 @@ impl Run {
         }
     }
 
-    fn recovered(&mut self, nonce: u64) -> Run {
+    pub(super) fn recovered(&mut self, nonce: u64) -> Run {
         let mut run = self.fork();
         let how = Recover {
             survivor: NodeId(1),
@@ -46,7 +46,7 @@ impl Run {
         run
     }
 
-    fn restored(&mut self, random: u64) -> Run {
+    pub(super) fn restored(&mut self, random: u64) -> Run {
         let mut run = self.fork();
         let row = run.rows.get(SYSTEM_TABLE, CATALOG_KEY).unwrap().unwrap();
         let cluster = run.machine.catalog().cluster.id.restored(random);

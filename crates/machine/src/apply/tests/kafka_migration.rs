@@ -522,6 +522,33 @@ fn open_transaction_continues_after_a_switch() {
 }
 
 #[test]
+fn switch_does_not_revive_an_outdated_producer() {
+    let (mut blue, mut green) = clusters();
+    let producer = blue.init("x", None).unwrap();
+    let mut blue = blue.recovered(1);
+    blue.create("a", 1, &COMPACT);
+    green.migrate_topics_from(&mut blue, &[]).unwrap();
+    green.catch_up_with(&blue).unwrap();
+    green.take_topics_over_from(&mut blue);
+    assert_eq!(green.init("x", Some(producer)), Err(Code::PRODUCER_FENCED));
+}
+
+#[test]
+fn reopening_fences_transactional_producers() {
+    let (mut blue, green) = clusters();
+    blue.create("a", 1, &COMPACT);
+    let producer = blue.init("x", None).unwrap();
+    blue.write_in(producer, 0, "a", "k=1").unwrap();
+    let (addresses, hold_ms, change) = (addresses(), 5000, ChangeId(9));
+    let fence = blue.hand_over_to(&green, change, HandoverStep::Fence { addresses, hold_ms });
+    blue.hand_over_to(&green, change, HandoverStep::Commit { fence });
+    blue.hand_over_to(&green, change, HandoverStep::Reopen);
+    assert_eq!(blue.end(producer, true, false), Err(Code::PRODUCER_FENCED));
+    blue.clean_after(0);
+    assert!(blue.machine.kafka().open_transactions.is_empty());
+}
+
+#[test]
 fn changed_copy_aborts_its_open_transactions() {
     let (mut blue, mut green) = clusters();
     blue.create("a", 1, &COMPACT);

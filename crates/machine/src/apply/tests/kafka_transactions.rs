@@ -143,6 +143,84 @@ fn new_producer_fences_the_old_one() {
 }
 
 #[test]
+fn lost_entries_fence_running_producers() {
+    let (mut original, old) = Run::transactional();
+    let idle = original.init("y", None).unwrap();
+    original.write_in(old, 0, "a", "k=1").unwrap();
+    let (mut recovered, mut restored) = (original.recovered(1), original.restored(1));
+    let lost = original.init("x", None).unwrap();
+    for run in [&mut recovered, &mut restored] {
+        assert_eq!(run.write_in(old, 1, "a", "k=2"), Err(Code::INVALID_PRODUCER_EPOCH));
+        assert_eq!(run.end(old, true, false), Err(Code::PRODUCER_FENCED));
+        assert_eq!(run.init("y", Some(idle)), Err(Code::PRODUCER_FENCED));
+        run.clean_after(0);
+        assert!(run.machine.kafka().open_transactions.is_empty());
+        assert_eq!(run.end(old, false, true), Err(Code::PRODUCER_FENCED));
+        let new = run.init("x", None).unwrap();
+        assert_ne!(new.id, lost.id);
+        run.write_in(new, 0, "a", "k=3").unwrap();
+        run.end(new, true, false).unwrap();
+        assert_eq!(run.committed("a").trim_matches('.'), "3");
+    }
+}
+
+#[test]
+fn commit_never_replaces_a_later_offset() {
+    let offsets = |offset: Option<u64>| {
+        vec![Committed {
+            topic: "a".into(),
+            partition: 0,
+            offset: offset.map(Offset),
+            metadata: String::new(),
+        }]
+    };
+    let commit = |offset| GroupStep::Commit {
+        by: None,
+        offsets: offsets(offset),
+    };
+    for (later, expected) in [
+        (commit(Some(8)), Some(8)),
+        (commit(None), None),
+        (GroupStep::Delete, None),
+    ] {
+        let (mut run, producer) = Run::transactional();
+        let in_group = |step| Operation::Group {
+            group: "g".into(),
+            step,
+        };
+        run.operate(in_group(commit(Some(1)))).unwrap();
+        run.stage_offset(producer, None, 3, String::new()).unwrap();
+        run.operate(in_group(later)).unwrap();
+        run.end(producer, true, false).unwrap();
+        assert_eq!(run.group_offset(), expected);
+    }
+    for (later_commits, later_ends_first) in [(true, true), (true, false), (false, true)] {
+        let (mut run, earlier) = Run::transactional();
+        let by = run.init("y", None).unwrap();
+        run.stage_offset(earlier, None, 3, String::new()).unwrap();
+        let stage = TransactionStep::CommitOffsets {
+            by,
+            group: "g".into(),
+            member: None,
+            offsets: offsets(Some(8)),
+            adds: true,
+        };
+        run.in_transaction("y", stage).unwrap();
+        let mut ends = [("x", earlier, true), ("y", by, later_commits)];
+        ends.rotate_left(later_ends_first.into());
+        for (id, by, commits) in ends {
+            let end = TransactionStep::End {
+                by,
+                commits,
+                raises_epoch: false,
+            };
+            run.in_transaction(id, end).unwrap();
+        }
+        assert_eq!(run.group_offset(), Some(if later_commits { 8 } else { 3 }));
+    }
+}
+
+#[test]
 fn raised_epoch_fences_delayed_requests() {
     let (mut run, first) = Run::transactional();
     run.write_in(first, 0, "a", "k=1").unwrap();

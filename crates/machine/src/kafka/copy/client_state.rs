@@ -76,7 +76,7 @@ impl Machine {
             let from = after.max(first.as_slice());
             if is_complete && from < end.as_slice() {
                 state.scan(KAFKA_TABLE, from, Some(&end), false, &mut |key, row| {
-                    is_complete = add(key, &|| row.document.clone());
+                    is_complete = add(key, &|| exported(&self.catalog, key, &row.document));
                     is_complete
                 })?;
             }
@@ -157,6 +157,18 @@ impl ApplyContext<'_, '_> {
         };
         group.metadata = group.metadata.into_iter().filter_map(local).collect();
         self.save_group(name, group, Some(Expiry::RECHECK_MS))
+    }
+}
+
+/// Returns the value to transfer for a row of the state. The target cannot tell which producers are outdated here.
+fn exported(catalog: &Catalog, key: &[u8], value: &Bytes) -> Bytes {
+    let transaction = key.starts_with(&[TRANSACTION]).then(|| Transaction::from_bytes(value));
+    match transaction {
+        Some(Ok(mut transaction)) if transaction.is_outdated(catalog) => {
+            transaction.history = None;
+            transaction.to_bytes().into()
+        }
+        Some(_) | None => value.clone(),
     }
 }
 

@@ -43,6 +43,9 @@ pub struct Transaction {
     pub producer: ProducerEpoch,
     /// The same client's earlier epoch, with which it may repeat the request that raised the epoch.
     pub(crate) previous: Option<ProducerEpoch>,
+    /// The seed of the history in which the producer was initialized, or `None` if the producer is
+    /// known to be [outdated](Transaction::is_outdated).
+    pub(crate) history: Option<u64>,
     pub timeout_ms: u32,
     pub status: TransactionStatus,
     /// The log time at which `status` was entered.
@@ -50,12 +53,13 @@ pub struct Transaction {
     /// The partitions of the latest transaction, by topic. They are retained after it ends.
     pub partitions: BTreeMap<String, BTreeSet<u32>>,
     /// The offsets that take effect at the commit, by group.
-    pub offsets: BTreeMap<String, Vec<Committed>>,
+    pub offsets: BTreeMap<String, Vec<StagedOffset>>,
 }
 record!(Transaction {
     principal,
     producer,
     previous,
+    history,
     timeout_ms,
     status,
     since,
@@ -63,12 +67,14 @@ record!(Transaction {
     offsets
 });
 
-impl Transaction {
-    /// Returns whether an open transaction has reached its timeout at log time `now`.
-    pub(crate) fn is_expired(&self, now: TimeMs) -> bool {
-        self.since.0.saturating_add(self.timeout_ms.into()) <= now.0
-    }
+/// An offset that takes effect when its transaction commits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StagedOffset {
+    pub committed: Committed,
+    /// The position among the group's staged offsets in all open transactions. An offset never replaces a later one.
+    pub(crate) order: u64,
 }
+record!(StagedOffset { committed, order });
 
 /// The status of the latest transaction of a transactional id. There is no prepared state, because one entry ends the
 /// transaction in all partitions.

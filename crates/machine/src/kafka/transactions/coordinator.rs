@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus, TransactionStep};
-use crate::kafka::{ApplyContext, Code, Committed, Identity, KafkaError, OperationError, Produce, Source, name_of};
-use crate::log::codec::Codec;
+use crate::kafka::{ApplyContext, Code, KafkaError, OperationError, Produce, Source, name_of};
 use crate::{Action, Caller, Right, StateError, limits};
 
 /// The transactional id of an operation, with its caller and its position in the entry.
@@ -54,7 +53,10 @@ impl ApplyContext<'_, '_> {
                 if !is_added && !adds {
                     return Err(Code::INVALID_TXN_STATE.into());
                 }
-                self.stage_offsets(context, self.opened(transaction)?, group, member.as_ref(), offsets)
+                let mut transaction = self.opened(transaction)?;
+                let staged = self.stage_offsets(&mut transaction, &group, offsets);
+                self.check_staged_offsets(caller, &group, member.as_ref(), staged)?;
+                self.save_with_offsets(id, transaction)
             }
             TransactionStep::End {
                 by,
@@ -77,14 +79,22 @@ impl ApplyContext<'_, '_> {
             None => (self.new_transactional_producer(context.position)?, BTreeMap::new()),
             Some(mut known) => {
                 self.require_takeover(context.caller, &known)?;
+                let is_outdated = known.is_outdated(&self.machine.catalog);
                 match current {
+                    Some(_) if is_outdated => return Err(outdated().into()),
                     // The response to this request was lost, or the transaction has timed out.
                     Some(_) if current == known.previous => return Ok(known.producer.to_result()),
                     Some(current) if current != known.producer => return Err(Code::PRODUCER_FENCED.into()),
                     Some(_) | None => {}
                 }
                 self.complete(&mut known, false)?;
-                (self.next_epoch(known.producer, context.position)?, known.partitions)
+                // The lost entries may have issued the next epoch to another producer.
+                let producer = if is_outdated {
+                    self.new_transactional_producer(context.position)?
+                } else {
+                    self.next_epoch(known.producer, context.position)?
+                };
+                (producer, known.partitions)
             }
         };
         self.register_producer(producer.id, name_of(context.caller))?;
@@ -92,6 +102,7 @@ impl ApplyContext<'_, '_> {
             principal: name_of(context.caller).to_owned(),
             producer,
             previous: current,
+            history: Some(self.machine.catalog.id_seed()),
             timeout_ms,
             status: TransactionStatus::Empty,
             since: self.machine.time(),
@@ -147,7 +158,9 @@ impl ApplyContext<'_, '_> {
             numbers.is_some_and(|numbers| numbers.contains(&produce.partition))
         };
         let open = self.machine.kafka.open_transactions.get(context.id);
-        if open.is_some_and(|open| open.producer == by && has_partition(open)) {
+        if open
+            .is_some_and(|open| open.producer == by && has_partition(open) && !open.is_outdated(&self.machine.catalog))
+        {
             return self.produce(context.caller, produce, true);
         }
         let transaction = self.current(context, by).map_err(as_invalid_epoch)?;
@@ -163,31 +176,6 @@ impl ApplyContext<'_, '_> {
         Ok(base)
     }
 
-    fn stage_offsets(
-        &mut self,
-        context: Context<'_>,
-        mut transaction: Transaction,
-        group: String,
-        member: Option<&Identity>,
-        offsets: Vec<Committed>,
-    ) -> Result<u64, OperationError> {
-        let staged = transaction.offsets.remove(&group).unwrap_or_default().into_iter();
-        let keyed = |committed: Committed| ((committed.topic.clone(), committed.partition), committed);
-        let merged: BTreeMap<_, _> = staged.chain(offsets).map(keyed).collect();
-        let merged: Vec<Committed> = merged.into_values().collect();
-        self.check_staged_offsets(context.caller, &group, member, &merged)?;
-        transaction.offsets.insert(group, merged);
-        self.save_with_offsets(context.id, transaction)
-    }
-
-    fn save_with_offsets(&mut self, id: &str, transaction: Transaction) -> Result<u64, OperationError> {
-        if transaction.offsets.to_bytes().len() > limits::TRANSACTION_OFFSETS_BYTES_MAX {
-            return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
-        }
-        self.save_transaction(id, transaction)?;
-        Ok(0)
-    }
-
     fn end_transaction(
         &mut self,
         context: Context<'_>,
@@ -197,7 +185,8 @@ impl ApplyContext<'_, '_> {
     ) -> Result<u64, OperationError> {
         use TransactionStatus::{Aborted, Committed, Empty, Open};
         let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
-        if raises_epoch && known.previous == Some(by) && known.principal == name_of(context.caller) {
+        let is_repeated = raises_epoch && known.previous == Some(by) && known.principal == name_of(context.caller);
+        if is_repeated && !known.is_outdated(&self.machine.catalog) {
             // The response to this request was lost, or the transaction has timed out.
             return match (known.status, commits) {
                 (Committed, true) | (Aborted, false) => Ok(known.producer.to_result()),
@@ -207,7 +196,9 @@ impl ApplyContext<'_, '_> {
         }
         let mut transaction = self.current(context, by)?;
         match (transaction.status, commits) {
-            (Open, true) if transaction.is_expired(self.machine.time()) => return Err(Code::PRODUCER_FENCED.into()),
+            (Open, true) if transaction.is_expired(&self.machine.catalog, self.machine.time()) => {
+                return Err(Code::PRODUCER_FENCED.into());
+            }
             (Open, _) => self.complete(&mut transaction, commits)?,
             // The producer cannot know whether a batch that it has sent has begun a transaction.
             (Empty | Committed | Aborted, false) if raises_epoch => {
@@ -246,7 +237,7 @@ impl ApplyContext<'_, '_> {
         if commits {
             transaction.status = TransactionStatus::Committed;
             for (group, offsets) in offsets {
-                self.commit_staged_offsets(&group, offsets)?;
+                self.apply_staged_offsets(&group, offsets)?;
             }
         }
         Ok(())
@@ -255,6 +246,9 @@ impl ApplyContext<'_, '_> {
     /// Returns the state of the transactional id, if `by` is its current producer.
     fn current(&self, context: Context<'_>, by: ProducerEpoch) -> Result<Transaction, OperationError> {
         let known = self.transaction(context.id)?.ok_or(Code::INVALID_PRODUCER_ID_MAPPING)?;
+        if known.is_outdated(&self.machine.catalog) {
+            return Err(outdated().into());
+        }
         if known.producer != by {
             let reason = "a newer producer has the same transactional id, or the transaction has timed out";
             return Err(Code::PRODUCER_FENCED.with_reason(reason).into());
@@ -287,6 +281,11 @@ impl ApplyContext<'_, '_> {
         }
         self.new_transactional_producer(position)
     }
+}
+
+fn outdated() -> KafkaError {
+    let reason = "the cluster was restored, recovered or reopened after this producer started: start a new producer";
+    Code::PRODUCER_FENCED.with_reason(reason)
 }
 
 /// Replaces `PRODUCER_FENCED`, which only the transaction coordinator's responses may contain.

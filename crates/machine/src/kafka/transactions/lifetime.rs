@@ -7,7 +7,7 @@ use crate::kafka::cleaning::Expiry;
 use crate::kafka::model::transaction::{ProducerEpoch, Transaction, TransactionStatus};
 use crate::kafka::rows::{Kind, Page, scan};
 use crate::kafka::{ApplyContext, State, Topic};
-use crate::{Catalog, StateError, StateRead, TimeMs, limits};
+use crate::{Catalog, Index, Machine, StateError, StateRead, TimeMs, World, limits};
 
 /// The maximum number of transactions that one entry aborts.
 const ABORTS_MAX: usize = 100;
@@ -26,10 +26,26 @@ pub fn transactions(rows: &dyn StateRead, from: &str, count: usize) -> Result<Ve
     Ok(named.collect())
 }
 
+impl Transaction {
+    /// Returns whether the producer may have made requests that this cluster has lost in a restore, a recovery or a
+    /// reopening. Such a producer is fenced, because it could commit a part of a transaction, or one that it has aborted.
+    pub(crate) fn is_outdated(&self, catalog: &Catalog) -> bool {
+        self.history != Some(catalog.id_seed())
+    }
+
+    /// Returns whether an open transaction can only be aborted at log time `now`.
+    pub(crate) fn is_expired(&self, catalog: &Catalog, now: TimeMs) -> bool {
+        self.since.0.saturating_add(self.timeout_ms.into()) <= now.0 || self.is_outdated(catalog)
+    }
+}
+
 impl State {
     /// Returns whether the leader has to abort a transaction.
     pub(in crate::kafka) fn has_abort_due(&self, catalog: &Catalog, now: TimeMs) -> bool {
-        let has_expired = self.open_transactions.values().any(|open| open.is_expired(now));
+        let has_expired = self
+            .open_transactions
+            .values()
+            .any(|open| open.is_expired(catalog, now));
         catalog.serves() && (has_expired || !self.orphans(catalog).is_empty())
     }
 
@@ -58,6 +74,19 @@ impl State {
     }
 }
 
+impl Machine {
+    /// Marks every transactional producer as [outdated](Transaction::is_outdated).
+    pub(crate) fn fence_transactions(&mut self, index: Index, world: &mut World<'_>) -> Result<(), StateError> {
+        let all = scan::<Transaction>(&*world.txn, &Kind::Transaction.key(&[]), &[], Page::ALL)?;
+        let mut entry = ApplyContext::new(self, index, world);
+        for (id, mut transaction) in all {
+            transaction.history = None;
+            entry.save_transaction(&String::from_utf8_lossy(&id), transaction)?;
+        }
+        Ok(())
+    }
+}
+
 impl ApplyContext<'_, '_> {
     pub(super) fn transaction(&self, id: &str) -> Result<Option<Transaction>, StateError> {
         self.get(&Kind::Transaction.key(&[id.as_bytes()]))
@@ -83,14 +112,14 @@ impl ApplyContext<'_, '_> {
         Ok(())
     }
 
-    /// Aborts a batch of the transactions that have timed out, and fences their producers.
+    /// Aborts a batch of the transactions that have timed out or are outdated, and fences their producers.
     pub(in crate::kafka) fn abort_due(&mut self) -> Result<(), StateError> {
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
         if !catalog.serves() {
             return Ok(());
         }
         let open = self.machine.kafka.open_transactions.clone();
-        let expired = open.iter().filter(|(_, open)| open.is_expired(now));
+        let expired = open.iter().filter(|(_, open)| open.is_expired(&catalog, now));
         for (position, (id, transaction)) in expired.take(ABORTS_MAX).enumerate() {
             let mut transaction = Transaction::clone(transaction);
             self.complete(&mut transaction, false)?;
@@ -101,21 +130,6 @@ impl ApplyContext<'_, '_> {
         }
         for (topic, stream, id) in self.machine.kafka.orphans(&catalog) {
             self.append_marker(topic, &stream, ProducerEpoch { id, epoch: 0 }, false)?;
-        }
-        Ok(())
-    }
-
-    /// Drops the offsets that open transactions have in a deleted topic, so that they do not apply to a new topic of the
-    /// same name.
-    pub(in crate::kafka) fn drop_staged_offsets(&mut self, topic: &str) -> Result<(), StateError> {
-        for (id, open) in self.machine.kafka.open_transactions.clone().iter() {
-            if open.offsets.values().flatten().any(|staged| staged.topic == topic) {
-                let mut transaction = Transaction::clone(open);
-                for offsets in transaction.offsets.values_mut() {
-                    offsets.retain(|staged| staged.topic != topic);
-                }
-                self.save_transaction(id, transaction)?;
-            }
         }
         Ok(())
     }
@@ -147,7 +161,9 @@ impl ApplyContext<'_, '_> {
         if let Some(mut own) = self.transaction(id)? {
             self.complete(&mut own, false)?;
         }
-        let read = transaction.offsets.values().flatten().map(|committed| &committed.topic);
+        transaction.history = transaction.history.map(|_| self.machine.catalog.id_seed());
+        let staged = transaction.offsets.values().flatten();
+        let read = staged.map(|staged| &staged.committed.topic);
         let is_whole = transaction.partitions.keys().chain(read).all(|topic| is_present(topic));
         if transaction.status == TransactionStatus::Open && !is_whole {
             transaction.since = TimeMs(0);

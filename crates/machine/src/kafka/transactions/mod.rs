@@ -5,6 +5,7 @@
 
 mod coordinator;
 mod lifetime;
+mod offsets;
 mod partition;
 
 pub use lifetime::transactions;
