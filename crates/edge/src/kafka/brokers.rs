@@ -1,4 +1,4 @@
-//! The brokers that clients are told about: which of them are live, and their addresses on each listener.
+//! The live brokers that responses list, with their addresses on each listener.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

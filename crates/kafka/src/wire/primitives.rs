@@ -8,7 +8,7 @@ use super::{Error, Reader, Version, Wire, put_tagged_fields, put_varint};
 /// The maximum length of a string in any version.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The id of a topic. The default value means that there is none.
+/// The id of a topic. The default value, all zeros, represents a missing id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Uuid(pub [u8; 16]);
 

@@ -80,7 +80,7 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// Returns the position of the last local segment that starts at or before `offset`, or 0 if there is none.
+    /// Returns the position of the last local segment that starts at or before `offset`, or 0 if no segment does.
     pub(super) fn position_of(&self, offset: Offset) -> usize {
         let after = self.segments.partition_point(|segment| segment.base <= offset);
         after.saturating_sub(1)

@@ -1,4 +1,4 @@
-//! What the members' Kafka ports know about each other, in addition to the members' attributes.
+//! The replicated state of the brokers: the offline members, and the advertised addresses of named listeners.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -51,7 +51,7 @@ impl Extent {
         self.start.max(self.evicted)
     }
 
-    /// Returns the offset after the last offloaded segment, or 0 if there is none.
+    /// Returns the offset after the last offloaded segment, or 0 if no segment is offloaded.
     pub(super) fn offloaded_end(&self) -> Offset {
         self.offloaded.last().map_or(Offset(0), |segment| segment.end)
     }

@@ -26,7 +26,7 @@ const COMPACTED: &str = "balances";
 const TOPICS: [&str; 2] = [PLAIN, COMPACTED];
 const GROUP: &str = "transactions";
 
-/// What the producer knows about a transaction whose commit it has requested. Any other one must not be visible.
+/// The progress of a commit, as its producer sees it. A transaction without a commit request must not be visible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Commit {
     Requested,
