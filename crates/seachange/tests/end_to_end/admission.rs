@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
-use crate::binary::{CommandLine, assert_mentions, cluster, program};
+use crate::binary::{CommandLine, assert_mentions, cluster, log_line, program};
 use crate::served::json_of;
 use crate::signed::{AuthenticatedCli, Certificates};
 
@@ -229,11 +229,5 @@ async fn backup_right_allows_only_audited_backups() {
         credentials::SecureNetwork::around(environment, None, credentials::Plaintext::Refused, Some(token));
     let survivor = client::Admin::new(environment, Options::new([address])).unwrap();
     survivor.begin_copy().await.unwrap();
-    // The node writes its log asynchronously.
-    let is_logged = || {
-        let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
-        let mut lines = log.lines();
-        lines.any(|line| line.contains("missing from the audit stream") && line.contains("cron"))
-    };
-    crate::backup::until(&environment::real::environment(), "the warning", is_logged).await;
+    log_line(&cluster.nodes()[0], &["missing from the audit stream", "cron"]).await;
 }

@@ -2,10 +2,11 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Once;
+use std::time::Duration;
 
 use client::wire::{ChangeRecord, DryRun, Verdict};
 use environment::Environment;
-use seachange::demo::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::{LocalCluster, LocalNode};
 use serde_json::Value;
 
 /// Returns the path of the binary under test.
@@ -41,6 +42,23 @@ pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environ
     let flags = [flags, &["--log-segment-bytes", "8388608"]].concat();
     let started = LocalCluster::start_with(program, nodes, &flags, environment.clone());
     started.await.unwrap()
+}
+
+/// Waits for a line of a node's log that contains all of `values`, and returns it. A node writes its log asynchronously,
+/// so a line can appear after the response to the request that caused it.
+pub async fn log_line(node: &LocalNode, values: &[&str]) -> String {
+    let environment = environment::real::environment();
+    let deadline = environment.clock.now() + Duration::from_secs(60);
+    loop {
+        // The log may escape the quotation marks in a message.
+        let log = std::fs::read_to_string(node.log_path()).unwrap().replace('\\', "");
+        let mut complete = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        if let Some(line) = complete.find(|line| values.iter().all(|value| line.contains(value))) {
+            return line.trim_end().to_owned();
+        }
+        assert!(environment.clock.now() < deadline, "no line has {values:?}: {log}");
+        environment.sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// Runs CLI commands against a cluster.

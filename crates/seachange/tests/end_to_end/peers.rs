@@ -8,7 +8,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
-use crate::binary::{CommandLine, program, start_cluster};
+use crate::binary::{CommandLine, log_line, program, start_cluster};
 use crate::signed::{AuthenticatedCli, Certificates};
 
 async fn is_accepted(environment: Environment, cluster: &LocalCluster) -> bool {
@@ -52,12 +52,8 @@ async fn peer_port_accepts_only_matching_node_certificates() {
         &["--name", "d", "--join", cluster.nodes()[0].peer()],
     );
     assert!(error.contains("rejected the caller's certificate"), "{error}");
-    let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
-    assert!(log.contains("--peer-names"), "{log}");
-    // The log may escape the quotation marks around the caller's name.
-    let unescaped = log.replace('\\', "");
-    let advises_caller = |line: &str| line.contains("\"d\"") && line.contains("seachange cert create-node");
-    assert!(unescaped.lines().any(advises_caller), "{log}");
+    log_line(&cluster.nodes()[0], &["--peer-names"]).await;
+    log_line(&cluster.nodes()[0], &["\"d\"", "seachange cert create-node"]).await;
     assert_eq!(cluster.statuses().await[0].as_ref().unwrap().members.len(), 1);
 }
 
