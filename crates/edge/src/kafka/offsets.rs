@@ -176,8 +176,10 @@ impl Connection {
                 found.code = Code::UNSTABLE_OFFSET_COMMIT;
             } else if let (Code::NONE, Ok((_, stream))) = (code, find(&catalog, topic, partition)) {
                 found.offset = consumers.get(&stream, name).map_or(-1, |it| it.offset.0 as i64);
-                // This is the epoch of the last consumed record, and every stored batch has epoch 0.
-                found.leader_epoch = if found.offset < 0 { -1 } else { 0 };
+                // This is the epoch of the last consumed record, and every stored batch has epoch 0. With an epoch, a
+                // client would take an offset past the end for a truncation, and ignore `auto.offset.reset`.
+                let is_consumed = (0..=broker.topics.extent(&stream).end.0 as i64).contains(&found.offset);
+                found.leader_epoch = if is_consumed { 0 } else { -1 };
                 found.metadata = metadata.remove(&stream).unwrap_or_default();
             }
             found

@@ -227,9 +227,12 @@ impl ApplyContext<'_, '_> {
         group: Option<&Group>,
     ) -> Result<(), OperationError> {
         let consumers = self.machine.consumers();
+        let open = self.machine.kafka.open_transactions.values();
+        let mut staged = open.filter_map(|open| open.offsets.get(name)).flatten();
+        let has_offsets = consumers.named(name).next().is_some() || staged.next().is_some();
         match group {
             Some(group) if !group.members.is_empty() => return Err(Code::NON_EMPTY_GROUP.into()),
-            None if consumers.named(name).next().is_none() => return Err(Code::GROUP_ID_NOT_FOUND.into()),
+            None if !has_offsets => return Err(Code::GROUP_ID_NOT_FOUND.into()),
             Some(_) | None => {}
         }
         for (stream, _) in consumers.named(name) {

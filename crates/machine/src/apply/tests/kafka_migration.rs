@@ -549,6 +549,50 @@ fn reopening_fences_transactional_producers() {
 }
 
 #[test]
+fn reopening_aborts_copied_transactions() {
+    let (mut blue, mut green) = clusters();
+    let (addresses, hold_ms, change) = (addresses(), 5000, ChangeId(9));
+    let fence = blue.hand_over_to(&green, change, HandoverStep::Fence { addresses, hold_ms });
+    blue.hand_over_to(&green, change, HandoverStep::Commit { fence });
+    green.create("a", 1, &COMPACT);
+    let producer = green.init("x", None).unwrap();
+    green.write_in(producer, 0, "a", "k=1").unwrap();
+    green.operate(keyed("a", None, &["other=2"])).unwrap();
+    blue.migrate_topics_from(&mut green, &[]).unwrap();
+    blue.catch_up_with(&green).unwrap();
+    assert_eq!(blue.committed("a"), "");
+    blue.hand_over_to(&green, change, HandoverStep::Reopen);
+    blue.clean_after(1);
+    assert_eq!(blue.committed("a"), "2.");
+}
+
+#[test]
+fn offsets_in_an_uncopied_stream_abort_their_transaction() {
+    let (mut blue, mut green) = clusters();
+    (blue.time, green.time) = (HOUR_MS, HOUR_MS);
+    blue.create("a", 1, &COMPACT);
+    let by = blue.init("x", None).unwrap();
+    let committed = Committed {
+        topic: "audit".into(),
+        partition: 0,
+        offset: Some(Offset(0)),
+        metadata: String::new(),
+    };
+    let step = TransactionStep::CommitOffsets {
+        by,
+        group: "g".into(),
+        member: None,
+        offsets: vec![committed],
+        adds: true,
+    };
+    blue.operate(Operation::Transaction { id: "x".into(), step }).unwrap();
+    green.migrate_topics_from(&mut blue, &[]).unwrap();
+    green.catch_up_with(&blue).unwrap();
+    green.take_topics_over_from(&mut blue);
+    assert_eq!(green.end(by, true, false), Err(Code::PRODUCER_FENCED));
+}
+
+#[test]
 fn changed_copy_aborts_its_open_transactions() {
     let (mut blue, mut green) = clusters();
     blue.create("a", 1, &COMPACT);

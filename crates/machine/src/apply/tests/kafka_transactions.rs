@@ -221,6 +221,16 @@ fn commit_never_replaces_a_later_offset() {
 }
 
 #[test]
+fn group_with_only_staged_offsets_is_deleted() {
+    let (mut run, producer) = Run::transactional();
+    run.stage_offset(producer, None, 3, String::new()).unwrap();
+    let (group, step) = ("g".into(), GroupStep::Delete);
+    run.operate(Operation::Group { group, step }).unwrap();
+    run.end(producer, true, false).unwrap();
+    assert_eq!(run.group_offset(), None);
+}
+
+#[test]
 fn raised_epoch_fences_delayed_requests() {
     let (mut run, first) = Run::transactional();
     run.write_in(first, 0, "a", "k=1").unwrap();

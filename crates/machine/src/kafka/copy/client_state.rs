@@ -121,9 +121,7 @@ impl Machine {
                 Ok(())
             }
             Some((&TRANSACTION, id)) => match text(id).zip(Transaction::from_bytes(value).ok()) {
-                Some((id, transaction)) => entry.adopt_transaction(id, transaction, |name| {
-                    copy_of(&catalog, name).is_some() || matches!(catalog.source(name), Some(Source::Stream { .. }))
-                }),
+                Some((id, transaction)) => entry.adopt_transaction(id, transaction, |name| is_copied(&catalog, name)),
                 None => Ok(()),
             },
             Some((&PRODUCER, id)) => entry.adopt_producer(id, value),
@@ -178,6 +176,16 @@ fn copy_of<'c>(catalog: &'c Catalog, name: &str) -> Option<(&'c Topic, Index)> {
     let topic = catalog.topics.get(name)?;
     let is_followed = catalog.follows_topic(takeover.plan.cluster, name);
     is_followed.then_some((topic, copy.source_id))
+}
+
+/// Returns whether a topic, or the stream that it presents, has the same offsets here as in the cluster that hands over.
+fn is_copied(catalog: &Catalog, name: &str) -> bool {
+    match (catalog.source(name), catalog.takeover()) {
+        (Some(Source::Stream { stream, .. }), Some((_, takeover))) => {
+            catalog.streams_copied_from(takeover.plan.cluster).contains(stream)
+        }
+        _ => copy_of(catalog, name).is_some(),
+    }
 }
 
 /// Translates the stream name of one of the source's partitions. Returns `None` if its topic is not copied.

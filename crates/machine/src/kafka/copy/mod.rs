@@ -75,7 +75,7 @@ impl Catalog {
 
 impl Machine {
     /// Records that a client has changed a topic, so that no later migration continues it as a copy.
-    pub(super) fn mark_topic_modified(&mut self, name: &str) {
+    pub(in crate::kafka) fn mark_topic_modified(&mut self, name: &str) {
         let copy = self.catalog.topic_copies.topics.get(name);
         if copy.is_some_and(|copy| !copy.is_modified)
             && let Some(copy) = self.catalog_mut().topic_copies.topics.get_mut(name)

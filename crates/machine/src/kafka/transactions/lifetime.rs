@@ -75,8 +75,14 @@ impl State {
 }
 
 impl Machine {
-    /// Marks every transactional producer as [outdated](Transaction::is_outdated).
+    /// Marks every transactional producer as [outdated](Transaction::is_outdated), and gives up on the outcome of the
+    /// transactions that were copied from the lost cluster.
     pub(crate) fn fence_transactions(&mut self, index: Index, world: &mut World<'_>) -> Result<(), StateError> {
+        let open = self.kafka.open_in_partitions();
+        let topics = open.filter_map(|(stream, _)| Some(self.catalog.partition_of(stream)?.0.name.clone()));
+        for name in topics.collect::<BTreeSet<_>>() {
+            self.mark_topic_modified(&name);
+        }
         let all = scan::<Transaction>(&*world.txn, &Kind::Transaction.key(&[]), &[], Page::ALL)?;
         let mut entry = ApplyContext::new(self, index, world);
         for (id, mut transaction) in all {

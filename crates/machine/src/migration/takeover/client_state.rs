@@ -40,11 +40,15 @@ struct PinnedConsumer {
 record!(PinnedConsumer { consumer, pin });
 
 impl Catalog {
+    pub(crate) fn streams_copied_from(&self, source: ClusterId) -> BTreeSet<&str> {
+        let copied = self.migrations_from(source).flat_map(|(.., it)| &it.plan.streams);
+        copied.map(String::as_str).collect()
+    }
+
     /// Resets the consumers in a page of client state whose streams are not copied from `source`. Their offsets refer to
     /// other events here, so they would skip some. Each takes its position in `own`, or else the start of the stream.
     pub fn reset_unreplicated_consumers(&self, source: ClusterId, own: &Consumers, rows: &mut [ClientStateRow]) {
-        let copied = self.migrations_from(source).flat_map(|(.., it)| &it.plan.streams);
-        let copied: BTreeSet<&str> = copied.map(String::as_str).collect();
+        let copied = self.streams_copied_from(source);
         for row in rows {
             let names = row.key.strip_prefix(&[CONSUMER]).and_then(consumer_names);
             if let Some((stream, name)) = names.filter(|(stream, _)| !copied.contains(stream) && !is_partition(stream))

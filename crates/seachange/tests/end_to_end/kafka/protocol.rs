@@ -9,6 +9,7 @@ use machine::limits::LARGE_KAFKA_BATCH_BYTES_MAX;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::binary::log_line;
 use crate::permissions::Secured;
 
 impl Connection {
@@ -159,11 +160,7 @@ async fn each_listener_lists_its_live_brokers() {
     CommandLine::of(&cluster).ok(&["topic", "create", "t"]);
     let leader = cluster.leader().await.unwrap();
     let (asked, killed) = ((leader + 1) % 3, (leader + 2) % 3);
-    let log = std::fs::read_to_string(cluster.nodes()[asked].log_path()).unwrap();
-    let line = log
-        .lines()
-        .find(|line| line.contains("additional Kafka listener"))
-        .unwrap();
+    let line = log_line(&cluster.nodes()[asked], &["additional Kafka listener"]).await;
     let address = line.rsplit_once("address=").unwrap().1.trim();
     let mut outside = Connection(environment::real::environment().network.connect(address).await.unwrap());
     let mut inside = Connection::to(&cluster, asked).await;
@@ -237,12 +234,7 @@ async fn traffic_lag_and_limits_are_reported() {
     assert_eq!(leader.call_in(3, &join).await.code, Code::GROUP_MAX_SIZE_REACHED);
     let heartbeat_of_kip_848 = [0, 0, 0, 13, 0, 68, 0, 0, 0, 0, 0, 1, 0, 3, b'n', b'e', b'w'];
     assert_eq!(leader.send_raw(&heartbeat_of_kip_848).await, None);
-    let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
-    assert!(
-        log.lines()
-            .any(|it| it.contains("ConsumerGroupHeartbeat") && it.contains("\"new\"")),
-        "{log}"
-    );
+    log_line(&cluster.nodes()[0], &["ConsumerGroupHeartbeat", "\"new\""]).await;
 
     let options = client::Options::new(cluster.addresses());
     let admin = client::Admin::new(environment::real::environment(), options).unwrap();
@@ -261,5 +253,30 @@ async fn traffic_lag_and_limits_are_reported() {
         "seachange_kafka_unsupported_requests_total 1",
     ] {
         assert!(metrics.lines().any(|line| line == expected), "{expected}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offset_past_the_end_has_no_epoch() {
+    let (_cluster, _, mut leader) = start(1).await;
+    leader.produce("t", batch_of(&[("k", "v")], 5, None)).await;
+    for (offset, epoch) in [(1, 0), (2, -1)] {
+        let offsets = vec![Commit {
+            offset,
+            ..Default::default()
+        }];
+        let commit = OffsetCommit {
+            group: "g".into(),
+            topics: vec![("t".into(), offsets)],
+            ..Default::default()
+        };
+        assert_eq!(leader.call(&commit).await.topics[0].1, [(0, Code::NONE)]);
+        let request = OffsetFetch {
+            group: "g".into(),
+            topics: None,
+            ..Default::default()
+        };
+        let found = &leader.call_in(7, &request).await.topics[0].1[0];
+        assert_eq!((found.offset, found.leader_epoch), (offset, epoch));
     }
 }
