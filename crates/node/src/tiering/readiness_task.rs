@@ -7,7 +7,7 @@ use environment::objects::ObjectError;
 use machine::tiering::{Report, State};
 use machine::{Body, Feature, Index};
 use store::streams::tiering::BlockRef;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::status::Activity;
 use super::{Error, Tier};
@@ -27,7 +27,11 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
             continue;
         }
         let was_ready = summary.tiering.ready.contains(&node);
-        let probed = probe(&tier, &summary.tiering, proposer.is_leader()).await;
+        // A node that is ready has found a marker, so a second one would be in another bucket. After a restore, the state
+        // still lists the nodes of the source, whose marker is under another cluster id.
+        let members = &summary.catalog.cluster.nodes;
+        let has_marker = summary.tiering.ready.iter().any(|ready| members.contains_key(ready));
+        let probed = probe(&tier, &summary.tiering, proposer.is_leader() && !has_marker).await;
         let is_ready = match &probed {
             Ok(()) => true,
             Err(Error::NotConfigured) if !was_ready => return,
@@ -39,8 +43,9 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
         tier.status().is_probed.store(probed.is_ok(), Ordering::Release);
         if is_ready != was_ready {
             let report = Body::ReportTiering(Report { node, is_ready });
-            if let Err(error) = proposer.propose(report).await {
-                warn!(%error, "cannot report this node's access to tiered storage yet");
+            match proposer.propose(report).await {
+                Ok(_) => info!(is_ready, "reported this node's access to tiered storage"),
+                Err(error) => warn!(%error, "cannot report this node's access to tiered storage yet"),
             }
         }
         tier.retry_failed_read(&summary.tiering).await;
@@ -51,15 +56,14 @@ pub(crate) async fn run(mut watch: StateWatch, proposer: Proposer, tier: Tier) {
 
 /// Reads the newest and the oldest object that the cluster has stored, which shows that this node has the same bucket and
 /// the keys. One of them may be missing or damaged, so that one lost object does not stop all uploads.
-async fn probe(tier: &Tier, state: &State, is_leader: bool) -> Result<(), Error> {
+async fn probe(tier: &Tier, state: &State, writes_marker: bool) -> Result<(), Error> {
     let bucket = tier.bucket()?;
     let newest = state.stored().max_by_key(|segment| segment.upload);
     let oldest = state.stored().min_by_key(|segment| segment.upload);
     let [newest, oldest] = [newest, oldest].map(|segment| BlockRef::new(segment?.clone(), 0));
     let Some((newest, oldest)) = newest.zip(oldest) else {
         return match bucket.probe_marker().await {
-            // A node that is ready has found a marker, so a second one would be in another bucket.
-            Err(error) if error.is_wrong_contents() && is_leader && state.ready.is_empty() => {
+            Err(error) if error.is_wrong_contents() && writes_marker => {
                 bucket.write_marker().await?;
                 bucket.probe_marker().await
             }

@@ -311,6 +311,21 @@ async fn restored_clusters_do_not_depend_on_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cluster_restored_before_any_upload_writes_its_marker() {
+    let scratch = tempfile::tempdir().unwrap();
+    let path = |name: &str| scratch.path().join(name);
+    let flags = ["--tiering-url", &url(scratch.path(), "source")];
+    let source = start_cluster(program(), 1, &flags, &environment::real::environment()).await;
+    let line = CommandLine::of(&source);
+    crate::binary::log_line(&source.nodes()[0], &["access to tiered storage", "is_ready=true"]).await;
+    let [backup, data] = ["backup", "data"].map(|name| path(name).display().to_string());
+    line.ok(&["backup", "--to", &backup]);
+    line.ok(&["restore", "--from", &backup, "--data", &data]);
+    let _node = NodeProcess::start_with(&path("data"), "a", &["--tiering-url", &url(scratch.path(), "target")]);
+    until("the marker", || !files(&path("target")).is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn migration_target_offloads_its_own_copy() {
     let blue = Tiered::in_directory(&[]).await;
     let bucket = url(blue.scratch.path(), "green");
