@@ -78,6 +78,8 @@ pub struct BackupStatus {
     pub destination: String,
     /// The last entry that can be restored, and its log time.
     pub restorable: Option<(Index, crate::TimeMs)>,
+    /// The log time of the node's last applied entry, at which the retention window ends.
+    pub log_time: crate::TimeMs,
     /// The time since the backup last contained every entry that the node had applied, or since the node started.
     pub age_ms: u64,
     /// The time since this node last had to leave out entries.

@@ -17,10 +17,11 @@ use super::final_checks::SETTLE_MAX;
 use super::{OPERATOR, Run};
 use crate::fleet::{BACKUP_RETENTION, FIRST, FOREIGN_OBJECT};
 use crate::oracles::watch::Finding;
-use crate::world::{BucketFault, BucketState, Host, JournalBackend, SimBucket};
+use crate::world::{BucketFault, BucketState, Host, IncarnationId, JournalBackend, SimBucket};
 
 const INTACT: &str = "the backup is intact";
 const RESTORES: &str = "restore equals production";
+const WINDOW: &str = "the retention window is restorable";
 
 /// The contents of the bucket, and the digests that restores from it produced.
 struct Examined {
@@ -64,6 +65,31 @@ impl Run {
 
     pub(super) fn check_backup(&mut self) -> Result<(), Finding> {
         self.show_backup().map(drop)
+    }
+
+    /// Checks that a node deletes a snapshot only while a later one precedes the retention window. The final check cannot
+    /// show this, because the window soon moves past the next snapshot.
+    pub(super) fn check_expired_snapshots(&self, incarnation: IncarnationId) -> Result<(), Finding> {
+        let Some(bucket) = &self.fleet.bucket else {
+            return Ok(());
+        };
+        let mut state = bucket.state();
+        for key in std::mem::take(&mut state.expired_manifests) {
+            let machine = self.fleet.of_incarnation(incarnation);
+            let backup = machine.and_then(|it| it.cluster()?.backup());
+            let (Some(backup), Some((directory, _))) = (backup, key.rsplit_once('/')) else {
+                continue;
+            };
+            let window_start = backup.log_time.0.saturating_sub(BACKUP_RETENTION.as_millis() as u64);
+            let names = state.objects.keys().filter_map(|key| key.strip_prefix(directory));
+            // A manifest is named INDEX-TERM-TIME-UPLOAD.done.
+            let times = names.filter_map(|name| name.strip_suffix(".done")?.split('-').nth(2)?.parse::<u64>().ok());
+            if let Some(oldest) = times.min().filter(|oldest| *oldest > window_start) {
+                let what = format!("{key} was deleted, but the window starts at {window_start}, before {oldest}");
+                return Err((WINDOW, what));
+            }
+        }
+        Ok(())
     }
 
     fn examine(&mut self, simulated: &SimBucket) -> Result<Examined, Finding> {
@@ -129,7 +155,7 @@ fn check_retention(bucket: &SimBucket, epochs: &[Inventory], now: TimeMs) -> Res
     let oldest = epochs.last().and_then(|newest| newest.snapshots.first());
     if !state.deleted.is_empty() && oldest.is_none_or(|oldest| oldest.time.0 > window_start) {
         let what = format!("objects were deleted, but the oldest snapshot is {oldest:?} at log time {now}");
-        return Err(("the retention window is restorable", what));
+        return Err((WINDOW, what));
     }
     Ok(())
 }

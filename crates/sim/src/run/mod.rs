@@ -383,6 +383,7 @@ impl Run {
         self.check_messages()?;
         self.check_logged_errors(incarnation)?;
         self.check_offloads(incarnation)?;
+        self.check_expired_snapshots(incarnation)?;
         if let Some(number) = self.fleet.reap(incarnation) {
             self.triggers.fire(Event::Exit, || Some(number));
             return self.handle_exit(number);

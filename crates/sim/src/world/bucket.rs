@@ -57,6 +57,8 @@ pub struct BucketState {
     pub cut: Vec<Host>,
     /// The first snapshot file that was deleted while its manifest existed.
     pub deleted_early: Option<String>,
+    /// The deleted manifests that the run has not checked yet.
+    pub expired_manifests: Vec<String>,
     rng: Rng,
 }
 
@@ -69,6 +71,7 @@ impl SimBucket {
             fault: BucketFault::Sound,
             cut: Vec::new(),
             deleted_early: None,
+            expired_manifests: Vec::new(),
             rng,
         })))
     }
@@ -166,6 +169,9 @@ impl ObjectStore for Client {
         Box::pin(self.request(move |state| {
             if state.objects.contains_key(&format!("{key}.done")) {
                 state.deleted_early.get_or_insert(key.to_owned());
+            }
+            if key.ends_with(".done") && state.objects.contains_key(key) {
+                state.expired_manifests.push(key.to_owned());
             }
             state
                 .deleted

@@ -109,6 +109,7 @@ impl BackupProgress {
         BackupStatus {
             destination: self.destination.clone(),
             restorable,
+            log_time,
             age_ms: milliseconds(state.complete_at.unwrap_or(self.started).min(now)).max(behind_ms),
             gap_age_ms: state.gap_at.map(|at| milliseconds(at.min(now))),
             error: state.errors.values().next().cloned(),
