@@ -1,7 +1,9 @@
-//! Clusters that are recovered from a lagging survivor, once or repeatedly, while a client opens sessions.
+//! Clusters that are recovered from a lagging survivor, once or repeatedly, while a client opens sessions and a
+//! Kafka producer runs transactions.
 
 use crate::fleet::{FIRST, Number};
 use crate::script::{Action, Condition, NodeSelector, Script, Statement};
+use crate::workloads::Workload;
 use crate::world::{MILLISECOND, Rng};
 
 /// The survivor is always the founder, because the nodes that replace the lost ones join through it.
@@ -37,6 +39,7 @@ pub fn plan(seed: u64) -> Option<Script> {
         seed,
         nodes,
         clients: 0,
+        workloads: vec![Workload::KafkaRecovery],
         sizes: super::sizes(&mut rng),
         statements,
         ..Script::default()

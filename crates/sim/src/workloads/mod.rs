@@ -46,11 +46,13 @@ pub enum Workload {
     Expiry,
     /// Every kind of state, compared with a model after each step of a migration.
     Migration,
+    /// A transactional Kafka producer that outlives recoveries in which acknowledged entries are lost.
+    KafkaRecovery,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 7] = [
+    pub const ALL: [Workload; 8] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -58,6 +60,7 @@ impl Workload {
         Workload::Indexes,
         Workload::Expiry,
         Workload::Migration,
+        Workload::KafkaRecovery,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -65,13 +68,21 @@ impl Workload {
     /// time.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
-        !matches!(self, Workload::Kafka | Workload::Indexes | Workload::Expiry)
+        !matches!(
+            self,
+            Workload::Kafka | Workload::Indexes | Workload::Expiry | Workload::KafkaRecovery
+        )
     }
 
     /// Returns whether the nodes must open their Kafka ports.
     #[must_use]
     pub fn uses_kafka(self) -> bool {
-        matches!(self, Workload::Kafka | Workload::Migration)
+        matches!(self, Workload::Kafka | Workload::Migration | Workload::KafkaRecovery)
+    }
+
+    /// Returns whether the workload runs only in the plans that were written for it.
+    fn has_own_plans(self) -> bool {
+        matches!(self, Workload::Migration | Workload::KafkaRecovery)
     }
 
     /// Returns the keyword used in scripts.
@@ -85,6 +96,7 @@ impl Workload {
             Workload::Indexes => "indexes",
             Workload::Expiry => "expiry",
             Workload::Migration => "migration",
+            Workload::KafkaRecovery => "kafka-recovery",
         }
     }
 
@@ -98,6 +110,7 @@ impl Workload {
             Workload::Timers => Feature::Timers,
             Workload::Expiry => Feature::HiddenExpiredRows,
             Workload::Migration => Feature::VerifiedMigrations,
+            Workload::KafkaRecovery => Feature::Transactions,
         }
     }
 
@@ -111,6 +124,7 @@ impl Workload {
             Workload::Indexes => indexes::run(context).await,
             Workload::Expiry => expiry::run(context).await,
             Workload::Migration => migration::run(context).await,
+            Workload::KafkaRecovery => kafka::run_through_recoveries(context).await,
         }
     }
 }
@@ -134,12 +148,12 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
     all
 }
 
-/// Selects the workloads of a seed. They exclude the migration workload, which has its own plans.
+/// Selects the workloads of a seed. They exclude those that have their own plans.
 #[must_use]
 pub fn draw(seed: u64, has_two_clusters: bool) -> Vec<Workload> {
     let mut rng = Rng::new(seed, "workloads");
     let drawn = Workload::ALL.into_iter().filter(|_| rng.per_mille(ENABLED_PER_MILLE));
-    let fits = |it: &Workload| *it != Workload::Migration && (!has_two_clusters || it.supports_takeover());
+    let fits = |it: &Workload| !it.has_own_plans() && (!has_two_clusters || it.supports_takeover());
     drawn.filter(fits).collect()
 }
 
@@ -252,7 +266,7 @@ mod tests {
         assert!(subsets.iter().any(|subset| subset.len() > 1));
         for workload in Workload::ALL {
             let is_drawn = subsets.iter().any(|subset| subset.contains(&workload));
-            assert_eq!(is_drawn, workload != Workload::Migration, "{workload}");
+            assert_eq!(is_drawn, !workload.has_own_plans(), "{workload}");
         }
         assert!((1..200).all(|seed| !draw(seed, true).contains(&Workload::Kafka)));
     }

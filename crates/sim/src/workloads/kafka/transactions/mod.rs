@@ -40,26 +40,52 @@ struct Model {
     is_finished: bool,
 }
 
+impl Model {
+    fn acknowledged(&self) -> impl Iterator<Item = i64> {
+        let acknowledged = self.commits.iter().filter(|it| *it.1 == Commit::Acknowledged);
+        acknowledged.map(|it| *it.0)
+    }
+}
+
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     if !context.reaches(Feature::Transactions).await {
         return Ok(());
     }
+    create_topics(context).await;
+    let model = Mutex::new(Model::default());
+    let ((), seen) = try_join(Producer::run(context, &model, || ()), read(context, &model)).await?;
+    let acknowledged = model.lock().acknowledged().collect();
+    check_outcome(context, &seen, &acknowledged).await
+}
+
+/// Runs the producer while recoveries lose acknowledged entries. A recovery can undo whole transactions, so the topics
+/// are read only at the end, and only the last commit, which follows the faults, must be visible.
+pub(in crate::workloads) async fn run_through_recoveries(context: &Context) -> Result<(), Finding> {
+    create_topics(context).await;
+    let model = Mutex::new(Model::default());
+    Producer::run(context, &model, || context.complete()).await?;
+    let seen = read(context, &model).await?;
+    let last = model.lock().acknowledged().last().into_iter().collect();
+    check_outcome(context, &seen, &last).await
+}
+
+async fn create_topics(context: &Context) {
     // With these configs, clock skew cannot cause a record to be rejected or to expire.
     let plain = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", "-1")];
     let compacted = [plain[0], ("cleanup.policy", "compact"), ("min.compaction.lag.ms", "0")];
     context.retry(|| super::create(context, PLAIN, 1, &plain)).await;
     context.retry(|| super::create(context, COMPACTED, 1, &compacted)).await;
+}
 
-    let model = Mutex::new(Model::default());
-    let readers = try_join_all(TOPICS.map(|topic| reader::run(context, &model, topic)));
-    let ((), seen) = try_join(Producer::run(context, &model), readers).await?;
-    let commits = std::mem::take(&mut model.lock().commits).into_iter();
-    let acknowledged: BTreeSet<i64> = commits
-        .filter(|it| it.1 == Commit::Acknowledged)
-        .map(|it| it.0)
-        .collect();
-    ensure(seen[0] == seen[1] && seen[0].is_superset(&acknowledged), ATOMIC, || {
-        format!("{acknowledged:?} were acknowledged, and the topics have {seen:?}")
+/// Returns the visible transactions of each topic, once the producer has finished.
+async fn read(context: &Context, model: &Mutex<Model>) -> Result<Vec<BTreeSet<i64>>, Finding> {
+    try_join_all(TOPICS.map(|topic| reader::run(context, model, topic))).await
+}
+
+/// Checks that the topics and the group's offset reflect the same transactions, and that those include `durable`.
+async fn check_outcome(context: &Context, seen: &[BTreeSet<i64>], durable: &BTreeSet<i64>) -> Result<(), Finding> {
+    ensure(seen[0] == seen[1] && seen[0].is_superset(durable), ATOMIC, || {
+        format!("{durable:?} were acknowledged, and the topics have {seen:?}")
     })?;
     let (offset, last) = (context.retry(|| committed_offset(context)).await, seen[0].last());
     ensure(offset == last.copied().unwrap_or(-1), ATOMIC, || {

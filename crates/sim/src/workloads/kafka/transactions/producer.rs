@@ -41,7 +41,8 @@ pub(super) struct Producer<'w> {
 }
 
 impl<'w> Producer<'w> {
-    pub async fn run(context: &'w Context, model: &Mutex<Model>) -> Result<(), Finding> {
+    /// Runs transactions until the workload stops. Calls `on_commit` for each acknowledged commit.
+    pub async fn run(context: &'w Context, model: &Mutex<Model>, on_commit: impl Fn()) -> Result<(), Finding> {
         let mut producer = Producer {
             context,
             coordinator: None,
@@ -66,6 +67,9 @@ impl<'w> Producer<'w> {
             }
             context.pause().await;
             result = producer.transact(model, number).await;
+            if model.lock().commits.get(&number) == Some(&Commit::Acknowledged) {
+                on_commit();
+            }
         }
         model.lock().is_finished = true;
         Ok(())
