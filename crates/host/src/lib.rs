@@ -55,9 +55,9 @@ mod wasm;
 pub use error::{ModuleError, PrepareError};
 pub use host::Host;
 pub use native::NativeApplication;
-pub use registry::Registry;
+pub use registry::{CachedModule, Registry};
 pub use rehearsal::{Judge, RehearsalHost, same_document};
-pub use wasm::{meter, reserve_instances};
+pub use wasm::{CacheEntry, CacheLookup, meter, reserve_instances};
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]

@@ -5,7 +5,7 @@ use machine::{Code, Digest, Manifest, MeterNumber, Version};
 use parking_lot::RwLock;
 
 use crate::wasm::{self, Module, meter};
-use crate::{Host, NativeApplication, PrepareError};
+use crate::{CacheEntry, CacheLookup, Host, NativeApplication, PrepareError};
 
 /// The code that a node can run: compiled modules, keyed by digest and meter version, and native applications. Clones
 /// share the same state.
@@ -17,6 +17,17 @@ pub struct Registry {
 struct Shared {
     native: BTreeMap<String, BTreeMap<Version, NativeApplication>>,
     modules: RwLock<BTreeMap<(Digest, MeterNumber), Arc<Module>>>,
+}
+
+/// The result of [`Registry::prepare_cached`].
+#[non_exhaustive]
+pub struct CachedModule {
+    /// The digest of the instrumented module, on which all nodes must agree.
+    pub instrumented: Digest,
+    /// Whether the given entry was usable.
+    pub lookup: CacheLookup,
+    /// The entry to store, if the given one was not usable.
+    pub replacement: Option<CacheEntry>,
 }
 
 /// Code that is ready to run.
@@ -62,8 +73,38 @@ impl Registry {
                     version: manifest.version,
                 }),
             },
-            Code::Wasm { module: digest, meter } => self.prepare_module(*digest, *meter, module),
+            Code::Wasm { module: digest, meter } => Ok(self
+                .add_module(*digest, *meter, module, Module::prepare)?
+                .instrumented()),
         }
+    }
+
+    /// Prepares a module as [`Registry::prepare`] does, but loads its machine code from `entry` if possible. An entry
+    /// is usable only if it was created for the same `owner`, which identifies the cache.
+    ///
+    /// # Errors
+    /// See [`PrepareError`]. An unusable entry is not an error.
+    pub fn prepare_cached(
+        &self,
+        expected: Digest,
+        meter: MeterNumber,
+        module: &[u8],
+        owner: Digest,
+        entry: Option<&CacheEntry>,
+    ) -> Result<CachedModule, PrepareError> {
+        let mut lookup = None;
+        let ready = self.add_module(expected, meter, Some(module), |bytes| {
+            let (module, result) = Module::prepare_cached(bytes, owner, entry)?;
+            lookup = Some(result);
+            Ok(module)
+        })?;
+        // If the process already had the module, the entry must still be usable at the next start.
+        let lookup = lookup.unwrap_or_else(|| ready.look_up(owner, entry));
+        Ok(CachedModule {
+            instrumented: ready.instrumented(),
+            lookup,
+            replacement: (lookup != CacheLookup::Hit).then(|| ready.to_entry(owner)).flatten(),
+        })
     }
 
     /// Returns whether the version is ready to run.
@@ -131,14 +172,16 @@ impl Registry {
         self.shared.native.get(&manifest.application)?.get(&manifest.version)
     }
 
-    fn prepare_module(
+    /// Returns a module that is ready to run. Calls `prepare` unless this process already has the module.
+    fn add_module(
         &self,
         expected: Digest,
         meter: MeterNumber,
         module: Option<&[u8]>,
-    ) -> Result<Digest, PrepareError> {
+        prepare: impl FnOnce(&[u8]) -> Result<Module, PrepareError>,
+    ) -> Result<Arc<Module>, PrepareError> {
         if let Some(ready) = self.module(expected, meter) {
-            return Ok(ready.instrumented());
+            return Ok(ready);
         }
         if meter != self.meter() {
             return Err(PrepareError::UnknownMeter { required: meter });
@@ -151,11 +194,11 @@ impl Registry {
             return Err(PrepareError::DigestMismatch { expected, found });
         }
         let key = (expected, meter);
-        let ready = wasm::compile_once(key, || Module::prepare(bytes))?;
+        let ready = wasm::compile_once(key, || prepare(bytes))?;
         let instrumented = ready.instrumented();
         tracing::debug!(module = %expected, %instrumented, "a module is ready to run");
-        self.shared.modules.write().insert(key, ready);
-        Ok(instrumented)
+        self.shared.modules.write().insert(key, ready.clone());
+        Ok(ready)
     }
 }
 

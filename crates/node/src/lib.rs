@@ -44,6 +44,7 @@ mod tables;
 mod tasks;
 pub mod tiering;
 
+pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
 pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};

@@ -405,7 +405,12 @@ impl Machine {
             last_exit: None,
             stop: Arc::new(Notify::new()),
             config,
-            options: Options::default(),
+            options: Options {
+                // Simulations share their compiled modules, and machine code differs between processors. Its size
+                // would make a seed's disk usage depend on the machine.
+                module_cache_bytes: 0,
+                ..Options::default()
+            },
             rng: rng.split(2),
         })
     }

@@ -3,8 +3,6 @@
 //! A guest's store can hold only `'static` data, but a context lives for one call. The context is therefore placed in a
 //! thread-local slot while the guest runs. The engine calls host functions on the same thread, and they borrow the
 //! context from that slot. Only [`lend`] fills the slot, and it restores the slot before it returns or unwinds.
-//!
-//! This is the crate's only unsafe code in release builds.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;

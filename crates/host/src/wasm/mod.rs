@@ -2,11 +2,10 @@
 //!
 //! [`meter`] validates a module and instruments it to count fuel and call depth. [`module`] compiles the instrumented
 //! code and runs a self-test. [`instance`] is one running instance of a module, and [`imports`] contains the host
-//! functions that it can call.
+//! functions that it can call. [`code_cache`] serializes compiled code for later processes.
 
 mod abi;
 mod cache;
-#[cfg(debug_assertions)]
 mod code_cache;
 mod costs;
 mod engine;
@@ -26,6 +25,7 @@ use machine::limits;
 
 pub(crate) use abi::Function;
 pub(crate) use cache::compile_once;
+pub use code_cache::{CacheEntry, CacheLookup};
 pub use engine::reserve_instances;
 pub(crate) use engine::with_guest_stack;
 pub(crate) use instance::Instance;

@@ -1,6 +1,7 @@
 use machine::Digest;
 use wasmtime::{InstancePre, ModuleExport};
 
+use super::code_cache::{CacheEntry, CacheLookup, Key};
 use super::engine::{Engine, with_guest_stack};
 use super::guest::Guest;
 use super::meter::{BUDGET_GLOBAL, DEPTH_GLOBAL, START_EXPORT};
@@ -42,11 +43,54 @@ impl Module {
     /// Fails if the module is invalid, does not compile, or fails its self-test.
     pub(crate) fn prepare(source: &[u8]) -> Result<Module, PrepareError> {
         let instrumented = instrument(source)?;
-        let engine = Engine::shared()?;
-        let mut module = Module::compile(&engine, &instrumented)?;
-        module.names = Names::of(source);
-        with_guest_stack(|| Instance::self_test(&module))?;
-        Ok(module)
+        Module::compile(&Engine::shared()?, &instrumented)?.tested(source)
+    }
+
+    /// Like [`Module::prepare`], but takes the machine code from `entry` if that is usable. The module is still
+    /// instrumented and self-tested, so an entry never determines whether a module is accepted, or its digest.
+    ///
+    /// # Errors
+    /// As for [`Module::prepare`].
+    pub(crate) fn prepare_cached(
+        source: &[u8],
+        owner: Digest,
+        entry: Option<&CacheEntry>,
+    ) -> Result<(Module, CacheLookup), PrepareError> {
+        let instrumented = instrument(source)?;
+        let (engine, digest) = (Engine::shared()?, Digest::of(&instrumented));
+        let loaded = entry.ok_or(CacheLookup::Miss).and_then(|entry| {
+            let compiled = entry.load(&engine.wasmtime, Key::new(&engine.wasmtime, owner, digest))?;
+            let module = Module::link(&engine, &compiled, digest).and_then(|module| module.tested(source));
+            module.map_err(|_| CacheLookup::Stale)
+        });
+        match loaded {
+            Ok(module) => Ok((module, CacheLookup::Hit)),
+            Err(lookup) => Ok((Module::compile(&engine, &instrumented)?.tested(source)?, lookup)),
+        }
+    }
+
+    /// Returns whether [`Module::prepare_cached`] would find this module in `entry`, without loading it.
+    pub(crate) fn look_up(&self, owner: Digest, entry: Option<&CacheEntry>) -> CacheLookup {
+        match entry {
+            Some(entry) => entry.verify(self.key(owner)).err().unwrap_or(CacheLookup::Hit),
+            None => CacheLookup::Miss,
+        }
+    }
+
+    /// Serializes the machine code. Wasmtime refuses this only for parts of components, which the meter rejects.
+    pub(crate) fn to_entry(&self, owner: Digest) -> Option<CacheEntry> {
+        CacheEntry::new(self.key(owner), self.pre.module()).ok()
+    }
+
+    fn key(&self, owner: Digest) -> Key {
+        Key::new(&self.engine.wasmtime, owner, self.instrumented)
+    }
+
+    /// Adds the function names of the uploaded module, and runs the self-test.
+    fn tested(mut self, source: &[u8]) -> Result<Module, PrepareError> {
+        self.names = Names::of(source);
+        with_guest_stack(|| Instance::self_test(&self))?;
+        Ok(self)
     }
 
     /// Compiles an instrumented module.
@@ -54,13 +98,17 @@ impl Module {
     /// # Errors
     /// Fails if the module does not compile.
     pub(super) fn compile(engine: &Engine, instrumented: &[u8]) -> Result<Module, PrepareError> {
-        let failed = |error: wasmtime::Error| PrepareError::Compile(format!("{error:#}"));
         #[cfg(debug_assertions)]
-        let compile = || super::code_cache::compile(&engine.wasmtime, instrumented);
+        let compile = || super::code_cache::development::compile(&engine.wasmtime, instrumented);
         #[cfg(not(debug_assertions))]
         let compile = || wasmtime::Module::new(&engine.wasmtime, instrumented);
         // Cranelift has large stack frames, especially in development builds.
         let compiled = with_guest_stack(compile).map_err(failed)?;
+        Module::link(engine, &compiled, Digest::of(instrumented))
+    }
+
+    /// Resolves the imports and exports of compiled code.
+    fn link(engine: &Engine, compiled: &wasmtime::Module, instrumented: Digest) -> Result<Module, PrepareError> {
         let find = |name: &str| {
             let missing = || PrepareError::Compile(format!("the instrumented module lost its export {name}"));
             compiled.get_export_index(name).ok_or_else(missing)
@@ -70,20 +118,20 @@ impl Module {
             budget: find(BUDGET_GLOBAL)?,
             depth: find(DEPTH_GLOBAL)?,
             start: compiled.get_export_index(START_EXPORT),
-            messages: messages::find(&compiled),
+            messages: messages::find(compiled),
             abi_version: find("abi_version")?,
             buffer: find("buffer")?,
             apply: find("apply")?,
             query: find("query")?,
             migrate: find("migrate")?,
         };
-        let pre = engine.linker.instantiate_pre(&compiled).map_err(failed)?;
+        let pre = engine.linker.instantiate_pre(compiled).map_err(failed)?;
         Ok(Module {
             engine: engine.clone(),
             pre,
             exports,
             names: Names::default(),
-            instrumented: Digest::of(instrumented),
+            instrumented,
         })
     }
 
@@ -91,4 +139,8 @@ impl Module {
     pub(crate) fn instrumented(&self) -> Digest {
         self.instrumented
     }
+}
+
+fn failed(error: wasmtime::Error) -> PrepareError {
+    PrepareError::Compile(format!("{error:#}"))
 }

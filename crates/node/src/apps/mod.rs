@@ -1,6 +1,7 @@
 //! Background work for application changes: loading modules, rehearsals and data verification.
 
 pub(crate) mod garbage_collection;
+pub(crate) mod module_cache;
 pub(crate) mod modules;
 pub(crate) mod rehearsal_duty;
 pub(crate) mod rehearsal_task;

@@ -12,6 +12,7 @@ use machine::{
 use parking_lot::RwLock;
 use tracing::{info, warn};
 
+use super::module_cache::ModuleCache;
 use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::metrics::Metrics;
 use crate::state::applied_state::AppliedSummary;
@@ -20,6 +21,10 @@ use crate::storage::maintenance::Maintenance;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Interval between deletions of unused modules from the cache. The first one is delayed too, because a node that has
+/// just started needs further modules as it replays its log.
+const CACHE_CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The result of preparing a version, and the earliest time for a retry.
 struct Prepared {
@@ -41,11 +46,13 @@ pub struct ModuleLoader {
     pub registry: Registry,
     pub maintenance: Maintenance,
     pub metrics: Arc<Metrics>,
+    pub cache: Option<ModuleCache>,
 }
 
 impl ModuleLoader {
     pub async fn run(mut self) {
         let mut results = PreparedVersions::new();
+        let mut cleanup_at = self.watch.now() + CACHE_CLEANUP_INTERVAL;
         loop {
             let AppliedSummary { applied, catalog, .. } = self.watch.state.summary();
             for version in catalog.needed() {
@@ -57,6 +64,10 @@ impl ModuleLoader {
             }
             self.watch.state.prepared.set(applied);
             self.free_unused(&mut results);
+            if self.watch.now() >= cleanup_at {
+                self.clean_cache().await;
+                cleanup_at = self.watch.now() + CACHE_CLEANUP_INTERVAL;
+            }
             // A leader that is still replaying its log must not report. It would wait until it has applied the report,
             // but an earlier entry may first need this task to compile a module.
             if !self.gate.is_stale_leader() {
@@ -121,9 +132,21 @@ impl ModuleLoader {
         }
     }
 
-    /// Compiles a version on a worker thread.
+    /// Deletes the cached code of versions that are no longer needed.
+    async fn clean_cache(&self) {
+        let Some(cache) = self.cache.clone() else { return };
+        let needed = needed_code(&self.watch.catalog());
+        let clean = move || {
+            cache.retain(&needed);
+            Ok(())
+        };
+        // The cache logs its own errors, so this fails only if the node is stopping.
+        self.maintenance.work("module cache", clean).await.ok();
+    }
+
+    /// Compiles a version, or loads it from the cache, on a worker thread.
     async fn prepare(&self, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
-        let catalog = catalog.clone();
+        let (catalog, cache) = (catalog.clone(), self.cache.clone());
         let (shared, registry, metrics) = (self.shared.clone(), self.registry.clone(), self.metrics.clone());
         let compile = move || {
             let module = match &version.code {
@@ -134,7 +157,14 @@ impl ModuleLoader {
                 Code::Native => None,
             };
             let started = metrics.clock.now();
-            let prepared = registry.prepare(&version.manifest, &version.code, module.as_deref());
+            let prepared = match (&cache, &version.code, module.as_deref()) {
+                (Some(cache), Code::Wasm { module, meter }, Some(bytes))
+                    if !registry.is_ready(&version.code, &version.manifest) =>
+                {
+                    cache.prepare(&registry, (*module, *meter), bytes, &needed_code(&catalog))
+                }
+                (_, code, bytes) => registry.prepare(&version.manifest, code, bytes),
+            };
             metrics.compile.time(metrics.clock.now() - started);
             let instrumented = prepared.map_err(|error| error.to_string())?;
             compile_programs(&catalog, &version, &registry)?;
@@ -178,6 +208,10 @@ impl ModuleLoader {
             }
         }
     }
+}
+
+fn needed_code(catalog: &Catalog) -> Vec<Code> {
+    catalog.needed().map(|version| version.code.clone()).collect()
 }
 
 fn key_of(catalog: &Catalog, version: &ApplicationVersion) -> Key {

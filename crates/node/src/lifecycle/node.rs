@@ -69,6 +69,8 @@ pub struct Config {
     pub learner: bool,
     /// The applications that the node can run.
     pub registry: Registry,
+    /// The size limit for the compiled modules in the data directory. If it is 0, modules are not cached on disk.
+    pub module_cache_bytes: u64,
     /// The highest level that the node supports.
     pub level_max: Level,
     /// Storage options for the log.

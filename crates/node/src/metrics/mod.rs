@@ -3,6 +3,7 @@
 pub mod debug_log;
 mod elections;
 mod entries;
+mod module_cache;
 mod peers;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use tracing::{debug, error, info, warn};
 
 pub use elections::Elections;
 pub use entries::{Entries, EntryTimes, Stage};
+pub use module_cache::ModuleCacheMetrics;
 pub use peers::{PeerMetrics, PeerMetricsMap};
 
 use self::debug_log::COMMAND;
@@ -43,6 +45,8 @@ pub struct Metrics {
     pub compile: Histogram,
     /// Number of failed attempts to prepare a version.
     pub compile_failures: Counter,
+    /// Metrics of the cache of compiled modules.
+    pub module_cache: Arc<ModuleCacheMetrics>,
     /// Absolute skew between this node's clock and the majority of the voters, in milliseconds.
     pub clock_skew_ms: Gauge,
     /// Milliseconds by which log time is ahead of the majority's clocks.
@@ -159,6 +163,7 @@ impl Metrics {
             },
             compile: Histogram::seconds(),
             compile_failures: Counter::default(),
+            module_cache: Arc::default(),
             clock_skew_ms: Gauge::default(),
             log_ahead_ms: Gauge::default(),
             timers_due: Gauge::default(),

@@ -50,6 +50,7 @@ impl Observed {
         self.peers_part(page);
         self.driver_part(page);
         self.apply_part(page);
+        self.handle.metrics.module_cache.page(page);
         self.state_part(page);
         self.timers_part(page);
         self.maintenance_part(page);

@@ -14,6 +14,7 @@ use machine::{MemberAttributes, RegisterNode};
 use parking_lot::RwLock;
 use tracing::{Instrument, debug, debug_span};
 
+use crate::apps::module_cache::ModuleCache;
 use crate::apps::modules::ModuleLoader;
 use crate::apps::rehearsal_task;
 use crate::apps::verification_task::RowVerifier;
@@ -48,6 +49,7 @@ use crate::tiering::{readiness_task, until_stopped};
 /// The parts of a node's configuration that its tasks act on.
 pub struct TaskConfig {
     pub register: RegisterNode,
+    pub module_cache: Option<ModuleCache>,
     /// The configured zone and Kafka address, and whether the node was named explicitly.
     pub attributes: MemberAttributes,
     /// The configured peer addresses of members.
@@ -62,7 +64,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     let environment = node.leader.environment();
     let peers = || node.leader.peers().clone();
     let lifecycle = || node.maintenance.lifecycle().clone();
-    start_reporting_tasks(node, shared, config.register);
+    start_reporting_tasks(node, shared, config.register, config.module_cache);
 
     let monitor = LeadershipMonitor {
         watch: watch(node),
@@ -95,7 +97,12 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
 }
 
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
-fn start_reporting_tasks(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, register: RegisterNode) {
+fn start_reporting_tasks(
+    node: &Arc<Handle>,
+    shared: &Arc<RwLock<SharedState>>,
+    register: RegisterNode,
+    module_cache: Option<ModuleCache>,
+) {
     let environment = node.leader.environment();
     let lifecycle = node.maintenance.lifecycle().clone();
     let saved_hold = SavedHold::read(&lifecycle, node.applied_state.catalog().cluster.level);
@@ -119,6 +126,7 @@ fn start_reporting_tasks(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, 
         registry: node.registry.clone(),
         maintenance: node.maintenance.clone(),
         metrics: node.metrics.clone(),
+        cache: module_cache,
     };
     environment.spawn("modules", loader.run());
     environment.spawn("stages", stages::run(watch(node), node.node));

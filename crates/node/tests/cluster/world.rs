@@ -220,6 +220,7 @@ impl World {
             retention: Default::default(),
             backup: None,
             tiering: None,
+            module_cache_bytes: 0,
         };
         (self.configure)(&mut config);
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());

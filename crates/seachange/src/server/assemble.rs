@@ -290,6 +290,7 @@ fn node_config(
         named: config.named,
         learner: config.learner,
         registry: registry.clone(),
+        module_cache_bytes: options.module_cache_bytes,
         level_max,
         log: LogOptions {
             segment_bytes: u32::try_from(config.limits.log_segment_bytes).unwrap_or(u32::MAX),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::Disk;
+use node::MODULE_CACHE_DIRECTORY;
 
 /// Name of the marker file that contains the time of removal, in milliseconds since the Unix epoch.
 ///
@@ -14,7 +15,7 @@ use environment::Disk;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 9] = [
+const NODE_FILES: [&str; 10] = [
     "level-hold",
     "identity",
     "notes",
@@ -24,6 +25,7 @@ const NODE_FILES: [&str; 9] = [
     "snapshots",
     "streams",
     "incoming",
+    MODULE_CACHE_DIRECTORY,
 ];
 
 /// The state of a data directory at startup.
@@ -51,7 +53,9 @@ pub fn purge_if_expired(
     let retention = retention.map(|retention| u64::try_from(retention.as_millis()).unwrap_or(u64::MAX));
     let is_over = retention.is_some_and(|retention| now_ms.saturating_sub(since) >= retention);
     let left: Vec<_> = disk.list(data)?.into_iter().filter(is_node_file).collect();
-    if !is_over && !left.is_empty() {
+    // Release 0.2.0 does not know the module cache, and leaves it behind when it deletes the data.
+    let has_data = left.iter().any(|entry| !entry.path.ends_with(MODULE_CACHE_DIRECTORY));
+    if !is_over && has_data {
         return Ok(DataState::Present);
     }
     for entry in left {
@@ -119,6 +123,8 @@ mod tests {
         let (data, hour) = (directory.path(), Duration::from_secs(3600));
         let purge = |retention, now_ms| purge_if_expired(&disk, data, retention, now_ms).unwrap();
         std::fs::create_dir(data.join("log")).unwrap();
+        let cache = data.join(MODULE_CACHE_DIRECTORY);
+        std::fs::create_dir(&cache).unwrap();
         std::fs::write(data.join("identity"), "x").unwrap();
         std::fs::write(data.join("seachange.toml"), "x").unwrap();
         assert_eq!(
@@ -134,6 +140,8 @@ mod tests {
         assert_eq!(purge(Some(hour), 3_601_000), DataState::Deleted);
         assert!(!data.join("log").exists() && !data.join("identity").exists());
         assert!(data.join("seachange.toml").exists(), "unrelated files are retained");
+        assert!(!cache.exists());
+        std::fs::create_dir(&cache).unwrap();
         assert_eq!(
             purge(None, 0),
             DataState::Deleted,

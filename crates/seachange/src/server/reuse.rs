@@ -84,7 +84,7 @@ mod tests {
     fn interrupted_move_is_completed() {
         let directory = tempfile::tempdir().unwrap();
         let data = directory.path();
-        for path in ["removed-partial/log", "state-2"] {
+        for path in ["removed-partial/log", "module-cache", "state-2"] {
             fs::create_dir_all(data.join(path)).unwrap();
         }
         for file in ["identity", "term-uncertain", "seachange.toml"] {
@@ -93,7 +93,7 @@ mod tests {
         assert!(is_pending(&RealDisk, data).unwrap() && has_old_data(&RealDisk, data).unwrap());
         let old = set_aside(&RealDisk, data, 7).unwrap();
         assert_eq!(names(data), "lock removed-7 seachange.toml");
-        assert_eq!(names(&old), "identity log state-2 term-uncertain");
+        assert_eq!(names(&old), "identity log module-cache state-2 term-uncertain");
         assert!(!is_pending(&RealDisk, data).unwrap() && has_old_data(&RealDisk, data).unwrap());
     }
 

@@ -31,6 +31,7 @@ mod lost_voter;
 mod members;
 mod migrate;
 mod migration_mapping;
+mod module_cache;
 mod observe;
 mod one_node;
 mod peers;

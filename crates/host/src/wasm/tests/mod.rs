@@ -1,5 +1,6 @@
 //! Tests with small guests in WebAssembly text format, called as the state machine calls them.
 
+mod cached;
 mod imports;
 mod instances;
 mod messages;

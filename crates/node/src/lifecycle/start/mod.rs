@@ -13,10 +13,12 @@ use environment::{Environment, Listener};
 use host::RehearsalHost;
 use machine::{NodeId, ReadError};
 use parking_lot::{Mutex, RwLock};
+use store::format::identity::StoredIdentity;
 use store::log::Log;
 use store::streams::StreamReader;
 
 use super::node::{Config, Node, StartError};
+use crate::apps::module_cache::{CacheLimits, ModuleCache};
 use crate::backup::pause;
 use crate::backup::upload::BackupProgress;
 use crate::limits::{CHECKPOINT_APPLYING, CHECKPOINT_BYTES};
@@ -100,6 +102,7 @@ pub async fn start(
         shared: Arc::downgrade(&applying.shared),
     });
     let task_config = TaskConfig {
+        module_cache: open_module_cache(&config, &identity, &handle),
         register: config.registration(identity.nonce),
         attributes: configured_attributes(&config),
         join: config.join,
@@ -115,6 +118,21 @@ pub async fn start(
         exit_reasons: Mutex::new(Some(opened.exit_reasons)),
         _lock: lock,
     })
+}
+
+fn open_module_cache(config: &Config, identity: &StoredIdentity, handle: &Handle) -> Option<ModuleCache> {
+    let limits = CacheLimits {
+        bytes_max: config.module_cache_bytes,
+        reserve_bytes: config.maintenance.disk_reserve_bytes,
+    };
+    let disk = handle.leader.environment().disk.clone();
+    ModuleCache::open(
+        disk,
+        &config.data,
+        identity,
+        limits,
+        handle.metrics.module_cache.clone(),
+    )
 }
 
 fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {

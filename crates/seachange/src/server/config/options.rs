@@ -4,7 +4,7 @@ use super::backup::{Backup, BackupFlags};
 use super::founding::{Founding, FoundingFlags, resolve_with_join_list};
 use super::identity::{Identity, IdentityFlags};
 use super::kafka::{Kafka, KafkaFlags};
-use super::setting::{self, Source as _, settings};
+use super::setting::{self, Source as _, settings, value};
 use super::tiering::{Tiering, TieringFlags};
 use super::{Config, Error, Flags, file, kind, read};
 
@@ -13,7 +13,11 @@ settings! {
     flags OptionFlags;
     /// The settings of a node that are not part of [`Config`].
     config Options;
-    settings {}
+    settings {
+        /// Maximum disk space for compiled modules, which a restart loads instead of compiling them; 0 disables the
+        /// cache
+        module_cache_bytes: Size.default_value("512MiB").range(0..=1 << 40) => module_cache_bytes: u64 = value;
+    }
     nested {
         founding: FoundingFlags;
         identity: IdentityFlags;

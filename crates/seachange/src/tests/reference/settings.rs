@@ -21,7 +21,7 @@ const NODE_SECTIONS: &Sections = &[
     ("tiering", "tiering-"),
     (
         "storage",
-        "cache- log-segment- log-keep- snapshot- replay- scrub- disk- stream-",
+        "cache- module-cache- log-segment- log-keep- snapshot- replay- scrub- disk- stream-",
     ),
 ];
 

@@ -88,7 +88,7 @@ async fn upgrade_and_roll_back(release: Release) {
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
-    let load = Load::start(&cluster, environment, "account");
+    let load = Load::start(&cluster, environment.clone(), "account");
     for node in 0..3 {
         replace(&mut cluster, node, program()).await;
         load.wait_for_progress().await;
@@ -97,6 +97,11 @@ async fn upgrade_and_roll_back(release: Release) {
     let [backup, restored] = ["backup", "restored"].map(|name| directory.path().join(name).display().to_string());
     // This also makes a node write a snapshot.
     ok(program(), &cluster, &["backup", "--to", &backup]);
+    // The old release must open directories that contain compiled modules.
+    for node in cluster.nodes() {
+        let cache = node.data().join(node::MODULE_CACHE_DIRECTORY);
+        assert!(becomes_true(&environment, || cache.exists()).await);
+    }
     for node in 0..3 {
         load.wait_for_progress().await;
         if node == 1 {

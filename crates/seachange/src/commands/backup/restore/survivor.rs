@@ -14,7 +14,7 @@ use crate::cli::exit::CliError;
 use crate::commands::backup::take;
 use crate::commands::members::recover::backend;
 use crate::server::assemble::{assemble, real_state};
-use crate::server::config::{Config, Flags};
+use crate::server::config::{Config, Flags, Options};
 
 /// Time limit for the copy to start serving. It must first apply the remaining entries in its log.
 const SERVING_TIME_MAX: Duration = Duration::from_secs(600);
@@ -69,14 +69,11 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         ..environment.clone()
     };
     let config = Config::load(&flags)?;
-    let running = assemble(
-        &config,
-        &Default::default(),
-        alone,
-        Vec::new().into(),
-        real_state(&config),
-    )
-    .await?;
+    let options = Options {
+        module_cache_bytes: 0,
+        ..Options::default()
+    };
+    let running = assemble(&config, &options, alone, Vec::new().into(), real_state(&config)).await?;
     let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
     running.shutdown().await;
     taken.map(|()| to)
@@ -116,11 +113,15 @@ impl Network for InboundOnlyNetwork {
     }
 }
 
+/// Copies a data directory, except for its machine code: a restore must not run code from its source.
 fn copy_all(from: &Path, to: &Path) -> anyhow::Result<()> {
     let copying = || format!("cannot copy {} to {}", from.display(), to.display());
     std::fs::create_dir_all(to).with_context(copying)?;
     for entry in std::fs::read_dir(from).with_context(copying)? {
         let entry = entry.with_context(copying)?;
+        if is_data_directory(from) && entry.file_name() == node::MODULE_CACHE_DIRECTORY {
+            continue;
+        }
         let target = to.join(entry.file_name());
         if entry.file_type().with_context(copying)?.is_dir() {
             copy_all(&entry.path(), &target)?;
