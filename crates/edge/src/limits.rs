@@ -131,6 +131,10 @@ pub const REVERT_DRY_RUN_TIME_MAX: Duration = Duration::from_secs(20);
 pub const OTHER_CLUSTER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The maximum time that a dry run spends counting the rows that would move.
 pub const MOVE_COUNT_TIME_MAX: Duration = Duration::from_secs(3);
+/// The time after which a dry run stops searching for rows that have an indexed or moved field.
+pub const FIELD_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
+/// The maximum number of rows of one table that a dry run searches for an indexed or moved field.
+pub const FIELD_SEARCH_ROWS_MAX: usize = 100_000;
 /// The initial delay between attempts to route a request. It doubles after each attempt.
 pub const REROUTE_PAUSE: Duration = Duration::from_millis(20);
 /// The maximum delay between attempts to route a request.

@@ -9,7 +9,7 @@ use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, problems};
 use crate::service::Api;
-use crate::tables::{moves, timers};
+use crate::tables::{moves, timers, unmatched_fields};
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
 
@@ -40,6 +40,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
     let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
 
     let moved = moves::size(&api, &plan, &preview.moves).await?;
+    let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
     let compiled = programs::compile(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
@@ -55,6 +56,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
             },
         })
         .chain(moved)
+        .chain(unmatched)
         .chain(dropped_usage)
         .chain(dropped_timers)
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))

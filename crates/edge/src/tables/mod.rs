@@ -8,6 +8,7 @@ pub(crate) mod service;
 pub(crate) mod spec;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
+pub(crate) mod unmatched_fields;
 
 use axum::Json;
 use axum::http::Uri;

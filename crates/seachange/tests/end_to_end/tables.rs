@@ -63,6 +63,71 @@ async fn new_index_covers_existing_rows() {
     assert!(shown.contains("owner of accounts (owner, balance)"), "{shown}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_warns_about_unmatched_fields() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.install("resources-1");
+    let version_2 = |table: &str, more: &str| {
+        package("resources-1", "resources.wasm", |manifest| {
+            let name = "[[tables]]\nname = \"resources\"\n";
+            assert!(manifest.contains(name), "{manifest}");
+            let manifest = manifest.replace("version = 1", "version = 2");
+            manifest.replace(name, &format!("{name}{table}")) + more
+        })
+    };
+    let dry_run = |exit: i32, table: &str, more: &str| {
+        let package = version_2(table, more);
+        line.dry_run(
+            exit,
+            &["app", "upgrade", "resources", &package.path().display().to_string()],
+        )
+    };
+    let index = |field: &str| format!("[[tables.indexes]]\nname = \"by\"\nfields = [\"{field}\"]\n");
+    let split = |field: &str, index: &str| {
+        format!(
+            "[[tables]]\nname = \"parts\"\n{index}[[moves]]\nfrom = \"resources\"\nto = \"parts\"\nfields = [\"{field}\"]\n"
+        )
+    };
+    dry_run(0, &index("properties.city"), "");
+
+    // Only the last row, which is not on the first page, has the nested field.
+    let mut rows: Vec<Value> = (0..600)
+        .map(|n| json!({"id": format!("hidden-{n}"), "kind": "hidden"}))
+        .collect();
+    rows.push(json!({"id": "z", "kind": "hidden", "properties": {"city": "hidden"}}));
+    line.ok(&["send", "resources", "import", &json!(rows).to_string()]);
+    dry_run(0, &index("properties/city"), "");
+    dry_run(0, &index("kind"), &split("properties", &index("properties/city")));
+
+    let dotted = dry_run(5, &index("properties.city"), "");
+    assert_check(
+        &dotted,
+        "fields",
+        Verdict::Warning,
+        &["index by", "601", "\"properties/city\""],
+    );
+    let misspelled = dry_run(5, "", &split("knid", ""));
+    assert_check(&misspelled, "fields", Verdict::Warning, &["move", "\"knid\"", "601"]);
+    let moved_away = dry_run(5, &index("kind"), &split("kind", ""));
+    assert_check(
+        &moved_away,
+        "fields",
+        Verdict::Warning,
+        &["index by of table resources", "moves"],
+    );
+    assert!(!format!("{dotted:?}{misspelled:?}{moved_away:?}").contains("hidden"));
+    let reshaped = dry_run(0, &format!("shape = 2\nconverts = [1]\n{}", index("city")), "");
+    assert_check(&reshaped, "fields", Verdict::Pending, &["\"city\"", "shape"]);
+
+    // The upgrade itself prints the warning, and proceeds.
+    let package = version_2(&index("mial"), "");
+    let upgrade = line.run(&["app", "upgrade", "resources", &package.path().display().to_string()]);
+    assert_eq!(upgrade.code, 0, "{upgrade:?}");
+    assert_mentions(&upgrade.err, &["warning", "\"mial\""]);
+    cluster.stop().await;
+}
+
 /// Returns a package with an example's module and an edited manifest.
 pub fn package(of: &str, module: &str, edit: impl Fn(String) -> String) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();

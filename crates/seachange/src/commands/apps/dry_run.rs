@@ -53,8 +53,12 @@ pub async fn require(
     let refused = report.checks.iter().filter(|check| check.verdict == Verdict::Refused);
     let reasons: Vec<&str> = refused.map(|check| check.what.as_str()).collect();
     if reasons.is_empty() {
-        let is_about_timers = |check: &&Check| ["timers", timer_versions::CHECK].contains(&check.name.as_str());
-        for check in report.checks.iter().filter(is_about_timers) {
+        let is_shown = |check: &&Check| match check.name.as_str() {
+            "timers" | timer_versions::CHECK => true,
+            "fields" => check.verdict == Verdict::Warning,
+            _ => false,
+        };
+        for check in report.checks.iter().filter(is_shown) {
             output::progress(format!("warning: {}", output::one_line(&check.what)));
         }
         return Ok(());
