@@ -9,7 +9,8 @@ use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, CommandOutput, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, assert_mentions, cluster, program, run};
+use crate::tables::package;
 
 /// Number of accounts in the file. Opening an account twice is refused.
 const ACCOUNTS: usize = 30_000;
@@ -228,5 +229,95 @@ async fn common_file_formats_are_accepted() {
         "{refused}"
     );
     line.fails(1, &["get", "flights", "airports", "ABC"]);
+    cluster.stop().await;
+}
+
+/// Installs the ledger with a schema for `open`.
+fn install_with_schema(line: &CommandLine) {
+    let package = package("ledger-1", "ledger.wasm", |manifest| {
+        let command = "name = \"open\"\n";
+        manifest.replace(
+            command,
+            &format!("{command}[[commands.schemas]]\nversion = 1\nfile = \"open.json\"\n"),
+        )
+    });
+    let schema = json!({"type": "object", "required": ["id", "owner", "balance"], "properties": {
+        "id": {"type": "string"}, "owner": {"type": "string"}, "balance": {"type": "integer"},
+    }});
+    std::fs::write(package.path().join("open.json"), schema.to_string()).unwrap();
+    line.ok(&["app", "install", &package.path().display().to_string()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_rows_are_reported_and_not_sent() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    install_with_schema(&line);
+    let file = file_of(b"sep=;\nAccounts;;\nid;owner;balance\na;Ada;7\n;;\n\nb;Bob;1.200\nc;Cy;n/a\n");
+    let rejects = file_of(b"");
+    let flags = ["--rejects".to_owned(), rejects.path().display().to_string()];
+    let first = ended(run(&mut sending(&cluster, &file, &flags)));
+    let counts = [
+        "sent",
+        "applied",
+        "failed",
+        "skipped",
+        "invalid",
+        "above_header",
+        "empty",
+    ];
+    assert_eq!(
+        counts.map(|name| first.summary[name].as_u64().unwrap()),
+        [1, 1, 2, 6, 2, 2, 2]
+    );
+    assert_eq!(first.output.code, 1);
+    assert_mentions(&first.output.err, &["1.200", "--decimal-mark", "n/a", "--lines 7-8"]);
+    let rejects = std::fs::read_to_string(rejects.path()).unwrap();
+    let reject: Value = serde_json::from_str(rejects.lines().next().unwrap()).unwrap();
+    assert_eq!(
+        (&reject["line"], &reject["cells"]),
+        (&json!(7), &json!(["b", "Bob", "1.200"]))
+    );
+    assert_eq!(line.ok(&["scan", "ledger", "accounts"]).lines().count(), 1);
+
+    let second = run(sending(&cluster, &file, &[]).args(["--lines", "7", "--decimal-mark", "comma"]));
+    assert_eq!(second.code, 0, "{second:?}");
+    assert_mentions(&line.ok(&["get", "ledger", "accounts", "b"]), &["1200"]);
+
+    // The schema requires an object, so an array on one line is a list of payloads.
+    let array = file_of(br#"[{"id":"x","owner":"X","balance":1},{"id":"y","owner":"Y","balance":2}]"#);
+    let unchecked = ended(run(sending(&cluster, &array, &[]).arg("--ignore-schema")));
+    assert_mentions(&unchecked.summary["warnings"].to_string(), &["--format json"]);
+    assert_eq!(ended(run(&mut sending(&cluster, &array, &[]))).summary["applied"], 2);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resume_with_skipped_rows_is_exactly_once() {
+    const GROUPS: u64 = 1500;
+    let (mut cluster, environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    install_with_schema(&line);
+    let rows = (0..GROUPS).map(|n| format!("a-{n};\"Ada\nL\";1\n\n;;\nx-{n};Ada;1.200\nb-{n};Bob;2\n"));
+    let file = file_of(format!("sep=;\nAccounts\nid;owner;balance\n{}", rows.collect::<String>()).as_bytes());
+
+    let mut command = sending(&cluster, &file, &["--in-flight".to_owned(), "4".to_owned()]);
+    command.env("SEACHANGE_TIMEOUT", "1");
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until_busy(&cluster, &environment, &mut child, 15).await;
+    cluster.kill(0).unwrap();
+    let first = ended(wait_for_output(child));
+    assert!(!first.flags.is_empty(), "{:?}", first.output);
+    cluster.restart(0).await.unwrap();
+    let second = ended(run(&mut sending(&cluster, &file, &first.flags)));
+    assert!(second.flags.is_empty(), "{:?}", second.output);
+
+    let total = |name: &str| first.summary[name].as_u64().unwrap() + second.summary[name].as_u64().unwrap();
+    assert_eq!(
+        ["applied", "refused", "invalid", "empty", "above_header"].map(total),
+        [2 * GROUPS, 0, GROUPS, 2 * GROUPS, 2]
+    );
+    let rows = line.ok(&["scan", "ledger", "accounts", "--all"]);
+    assert_eq!(rows.lines().count() as u64, 2 * GROUPS);
     cluster.stop().await;
 }

@@ -1,138 +1,114 @@
-use std::collections::{BTreeMap, BTreeSet};
+//! Converts a CSV or TSV cell to JSON.
 
 use serde_json::Value;
 
-/// Limits on the number of subschemas visited and on their nesting depth. They are needed because references can form
-/// cycles.
-const PARTS_MAX: usize = 10_000;
-const DEPTH_MAX: usize = 32;
-
-/// The field types from a command's JSON Schema, used to convert CSV and TSV cells.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Types(BTreeMap<String, Kinds>);
+use super::number::{self, Notation, UncertainNumber};
+use super::validation::type_names;
 
 /// The set of JSON types that a field allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Kinds {
-    text: bool,
+    pub(super) text: bool,
+    /// Whether a string can start or end with whitespace.
+    spaced: bool,
     integer: bool,
     number: bool,
     boolean: bool,
     null: bool,
-    /// An object or an array.
-    nested: bool,
-}
-
-impl Types {
-    /// Extracts the types of the top-level fields from a JSON Schema.
-    #[must_use]
-    pub fn of_schema(schema: &Value) -> Types {
-        let mut types = Types::default();
-        let mut left = PARTS_MAX;
-        visit_subschemas(schema, schema, &mut left, 0, &mut |part, left| {
-            for (name, field) in part["properties"].as_object().into_iter().flatten() {
-                let kinds = types.0.entry(name.clone()).or_default();
-                visit_subschemas(schema, field, left, 0, &mut |part, _| kinds.add(part));
-            }
-        });
-        types
-    }
-
-    /// Returns the JSON-quoted names of the fields that have the type `number` but not `integer`.
-    pub(super) fn floats(&self) -> BTreeSet<Vec<u8>> {
-        let floats = self.0.iter().filter(|(_, kinds)| kinds.number && !kinds.integer);
-        floats
-            .map(|(name, _)| Value::from(name.as_str()).to_string().into_bytes())
-            .collect()
-    }
-
-    pub(super) fn of_field(&self, name: &str) -> Kinds {
-        self.0.get(name).copied().unwrap_or_default()
-    }
+    object: bool,
+    pub(super) array: bool,
 }
 
 impl Kinds {
-    /// The type of a column that is always kept as a string.
-    pub(super) const TEXT: Kinds = Kinds {
-        text: true,
+    const UNTYPED: Kinds = Kinds {
+        text: false,
+        spaced: false,
         integer: false,
         number: false,
         boolean: false,
         null: false,
-        nested: false,
+        object: false,
+        array: false,
+    };
+    /// The type of a column that is always kept as a string.
+    pub(super) const TEXT: Kinds = Kinds {
+        text: true,
+        spaced: true,
+        ..Kinds::UNTYPED
+    };
+    pub(super) const OBJECT: Kinds = Kinds {
+        object: true,
+        ..Kinds::UNTYPED
     };
 
     /// Adds the types that one subschema declares directly.
-    fn add(&mut self, schema: &Value) {
-        let several = schema["type"].as_array().into_iter().flatten();
-        several.chain([&schema["type"]]).for_each(|name| match name.as_str() {
-            Some("string") => self.text = true,
-            Some("integer") => self.integer = true,
-            Some("number") => self.number = true,
-            Some("boolean") => self.boolean = true,
-            Some("null") => self.null = true,
-            Some("object" | "array") => self.nested = true,
-            Some(_) | None => {}
+    pub(super) fn add(&mut self, schema: &Value) {
+        type_names(schema).for_each(|name| match name {
+            "string" => self.text = true,
+            "integer" => self.integer = true,
+            "number" => self.number = true,
+            "boolean" => self.boolean = true,
+            "null" => self.null = true,
+            "object" => self.object = true,
+            "array" => self.array = true,
+            _ => {}
         });
         let values = schema["enum"].as_array().into_iter().flatten();
-        self.text |= values.chain([&schema["const"]]).any(Value::is_string);
+        let choices: Vec<&str> = values.chain([&schema["const"]]).filter_map(Value::as_str).collect();
+        self.text |= !choices.is_empty();
+        self.spaced |= choices.iter().any(|choice| choice.trim() != *choice);
+        self.spaced |= choices.is_empty() && type_names(schema).any(|name| name == "string");
+    }
+
+    pub(super) fn is_float(self) -> bool {
+        self.number && !self.integer
+    }
+
+    /// Returns these types, except that an empty cell is omitted instead of becoming an empty string.
+    pub(super) fn omitted_if_empty(self) -> Kinds {
+        Kinds { null: true, ..self }
     }
 
     /// Converts a cell to JSON, or returns `None` to omit the field. A cell that matches none of the types becomes a
-    /// string, which the application can then reject.
-    pub(super) fn read(self, cell: &str) -> Option<String> {
+    /// string, which the check against the schema then reports.
+    pub(super) fn read(self, cell: &str, notation: Notation) -> Result<Option<String>, UncertainNumber> {
+        let cell = if self.text && !self.spaced { cell.trim() } else { cell };
         let text = || Some(Value::from(cell).to_string());
-        let is_untyped = self == Kinds::default();
+        let is_untyped = self == Kinds::UNTYPED;
         if cell.is_empty() {
-            return if self.text && !self.null { text() } else { None };
+            return Ok(if self.text && !self.null { text() } else { None });
         }
         if self.text {
-            return text();
+            return Ok(text());
         }
         let cell = cell.trim();
+        let is_nested = self.object || self.array;
+        if is_nested && json::parse(cell).is_ok_and(|value| !value.is_number()) {
+            return Ok(Some(cell.to_owned()));
+        }
+        if !is_untyped && cell.is_empty() || self.null && cell.eq_ignore_ascii_case("null") {
+            return Ok(None);
+        }
         if (is_untyped || self.boolean)
             && let Some(truth) = parse_bool(cell)
         {
-            return Some(truth.to_string());
+            return Ok(Some(truth.to_string()));
         }
-        if (is_untyped || self.integer || self.number)
-            && let Some(number) = number(cell)
-        {
-            let is_float = self.number && !self.integer;
-            return Some(if is_float { number } else { strip_zero_fraction(number) }.to_owned());
-        }
-        if self.nested && json::parse(cell).is_ok() {
-            return Some(cell.to_owned());
-        }
-        text()
+        let is_integer = self.integer && !self.number;
+        let number = if self.integer || self.number {
+            notation.read_typed(cell, is_integer)?
+        } else if is_untyped {
+            notation.read_untyped(cell)?
+        } else {
+            None
+        };
+        Ok(match number {
+            Some(number) if self.is_float() => Some(number),
+            Some(number) if is_integer => Some(number::as_integer(&number)?),
+            Some(number) => Some(number::strip_zero_fraction(&number).to_owned()),
+            None => text(),
+        })
     }
-}
-
-/// Calls `visit` for a schema and every subschema that it is composed of, passing the remaining visit budget.
-fn visit_subschemas(
-    root: &Value,
-    schema: &Value,
-    left: &mut usize,
-    depth: usize,
-    visit: &mut dyn FnMut(&Value, &mut usize),
-) {
-    if *left == 0 || depth > DEPTH_MAX {
-        return;
-    }
-    *left -= 1;
-    if let Some(target) = resolve_ref(root, schema) {
-        visit_subschemas(root, target, left, depth + 1, visit);
-    }
-    for part in ["allOf", "anyOf", "oneOf"] {
-        for part in schema[part].as_array().into_iter().flatten() {
-            visit_subschemas(root, part, left, depth + 1, visit);
-        }
-    }
-    visit(schema, left);
-}
-
-fn resolve_ref<'a>(root: &'a Value, schema: &Value) -> Option<&'a Value> {
-    root.pointer(schema["$ref"].as_str()?.strip_prefix('#')?)
 }
 
 /// Parses a boolean as written by JSON, pandas and spreadsheets.
@@ -144,28 +120,18 @@ fn parse_bool(cell: &str) -> Option<bool> {
     }
 }
 
-/// Returns the cell if it is a valid JSON number. A cell with leading zeros, or an integer that does not fit in 64
-/// bits, is treated as an identifier rather than a number.
-fn number(cell: &str) -> Option<&str> {
-    let number: serde_json::Number = serde_json::from_str(cell).ok()?;
-    let has_all_digits = number.is_i64() || number.is_u64() || cell.contains(['.', 'e', 'E']) || cell == "-0";
-    has_all_digits.then_some(cell)
-}
-
-/// Strips an all-zero fraction. pandas writes integers as `66.0` if their column has missing values.
-fn strip_zero_fraction(number: &str) -> &str {
-    match number.split_once('.') {
-        Some(("-0", zeros)) if zeros.bytes().all(|byte| byte == b'0') => "0",
-        Some((whole, zeros)) if zeros.bytes().all(|byte| byte == b'0') => whole,
-        Some(_) | None => number,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use serde_json::json;
 
+    use super::super::Types;
     use super::*;
+
+    fn read(kinds: Kinds, cell: &str) -> Option<String> {
+        kinds.read(cell, Notation::PLAIN).unwrap()
+    }
 
     #[test]
     fn types_are_inferred_without_schema() {
@@ -183,10 +149,10 @@ mod tests {
             ("null", Some("\"null\"")),
             ("", None),
         ] {
-            assert_eq!(Kinds::default().read(cell).as_deref(), expected, "{cell}");
+            assert_eq!(read(Kinds::default(), cell).as_deref(), expected, "{cell}");
         }
-        assert_eq!(Kinds::TEXT.read("66").as_deref(), Some("\"66\""));
-        assert_eq!(Kinds::TEXT.read("").as_deref(), Some("\"\""));
+        assert_eq!(read(Kinds::TEXT, "66").as_deref(), Some("\"66\""));
+        assert_eq!(read(Kinds::TEXT, "").as_deref(), Some("\"\""));
     }
 
     #[test]
@@ -217,10 +183,15 @@ mod tests {
             ("late", "1", Some("\"1\"")),
             ("tags", "[1,2]", Some("[1,2]")),
             ("kind", "1", Some("\"1\"")),
+            ("kind", " 1 ", Some("\"1\"")),
+            ("zip", " 1 ", Some("\" 1 \"")),
+            ("kind", "", None),
+            ("delay", " ", None),
+            ("delay", "NULL", None),
             ("note", "", None),
             ("other", "5", Some("5")),
         ] {
-            assert_eq!(types.of_field(field).read(cell).as_deref(), expected, "{field} {cell}");
+            assert_eq!(read(types.of_field(field), cell).as_deref(), expected, "{field} {cell}");
         }
         assert_eq!(types.floats(), BTreeSet::from([b"\"rate\"".to_vec()]));
         // The traversal of a recursive schema terminates.

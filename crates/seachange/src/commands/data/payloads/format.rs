@@ -55,7 +55,7 @@ pub(super) fn delimiter(format: Format, header: &[u8]) -> u8 {
 }
 
 /// Returns the most frequent delimiter outside quotation marks, if there is any.
-fn most_frequent(line: &[u8]) -> Option<u8> {
+pub(super) fn most_frequent(line: &[u8]) -> Option<u8> {
     let mut counts = [(b',', 0), (b'\t', 0), (b';', 0)];
     let mut is_quoted = false;
     for byte in line {

@@ -56,6 +56,7 @@ impl Values {
                 (Stage::Begin, b'[') => Stage::Element { may_end: true },
                 (Stage::Element { may_end: true } | Stage::Comma, b']') => Stage::End,
                 (Stage::Comma, b',') => Stage::Element { may_end: false },
+                (Stage::Element { .. }, b']' | b',') => return Err(self.error("the array has an extra comma")),
                 (Stage::Comma, _) => return Err(self.error("expected a comma or the end of the array before it")),
                 (Stage::End, _) => return Err(self.error("unexpected data after the end of the array")),
                 (Stage::Begin | Stage::Bare, _) => return self.value(Stage::Bare).map(Some),

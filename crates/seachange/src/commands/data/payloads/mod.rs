@@ -4,10 +4,15 @@
 mod cell;
 mod compression;
 mod format;
+mod header;
 mod json;
 mod lines;
+mod number;
+mod rows;
 mod table;
 mod text;
+mod types;
+mod validation;
 mod whole_numbers;
 
 use std::io::{BufRead, BufReader, Cursor, Read};
@@ -16,12 +21,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::wire::limits::COMMAND_BYTES_MAX;
 
-pub use cell::Types;
 pub use format::Format;
 use json::Values;
 use lines::Lines;
+pub use number::DecimalMark;
 use table::Table;
 use text::Text;
+pub use types::Types;
 
 /// One payload of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,13 +38,43 @@ pub struct Payload {
     pub content: Result<Vec<u8>, InvalidPayload>,
 }
 
-/// An error that affects only one payload.
+/// The reason why one row, line or value has no payload.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPayload {
     #[error("it has more than {COMMAND_BYTES_MAX} bytes, the maximum size of a command")]
     TooLarge,
     #[error("the row has {row} cells, but the header has {header}")]
     CellCount { row: u64, header: u64 },
+    /// A cell is ambiguous or does not fit the schema. `cells` is the whole row.
+    #[error("{reason}")]
+    Cell { reason: String, cells: Vec<String> },
+    /// The row is not data, which is not an error.
+    #[error(transparent)]
+    Skipped(Skipped),
+}
+
+/// A kind of CSV or TSV row that is not data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Skipped {
+    /// A title, a comment or a `sep=` line.
+    #[error("it is above the header")]
+    AboveHeader,
+    #[error("it is empty")]
+    Empty,
+    #[error("it repeats the header")]
+    RepeatedHeader,
+}
+
+impl Payload {
+    /// Returns the number of bytes of the file's content that this holds in memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match &self.content {
+            Ok(payload) => payload.len(),
+            Err(InvalidPayload::Cell { cells, .. }) => cells.iter().map(String::len).sum(),
+            Err(InvalidPayload::TooLarge | InvalidPayload::CellCount { .. } | InvalidPayload::Skipped(_)) => 0,
+        }
+    }
 }
 
 /// An error that prevents reading a file, or the rest of it.
@@ -86,6 +122,14 @@ pub struct ReadOptions {
     pub text: Vec<String>,
     /// The field types from the command's schema.
     pub types: Types,
+    /// The line of a table's header, or `None` to search for it.
+    pub header_line: Option<u64>,
+    /// The decimal mark of a table's numbers, if it is known.
+    pub decimal_mark: Option<DecimalMark>,
+    /// Whether a number such as `1.200` in a table with semicolons causes a warning, instead of invalidating its row.
+    pub accepts_ambiguous_numbers: bool,
+    /// Whether a first line without a delimiter is more likely a table's title than a payload.
+    pub is_table_likely: bool,
     /// If set, the lines of an NDJSON file are returned unmodified, and may have this many bytes.
     pub verbatim_bytes_max: Option<usize>,
 }
@@ -96,12 +140,18 @@ pub struct Payloads {
     /// Number of decompressed bytes read so far.
     text_bytes: Arc<AtomicU64>,
     reading: Reading,
+    /// Whether the file was detected as NDJSON, but its first line could also be an array of payloads.
+    may_be_array: bool,
+    /// Whether the file was detected as lines of text, although the schema requires objects.
+    is_unexpected_text: bool,
+    /// Number of payloads returned so far.
+    count: u64,
 }
 
 enum Reading {
     Lines(Lines),
     Values(Values),
-    Table(Table),
+    Table(Box<Table>),
 }
 
 /// The decompressed text that every format reads from.
@@ -120,24 +170,50 @@ impl Payloads {
         let bytes_max = expected.verbatim_bytes_max.unwrap_or(COMMAND_BYTES_MAX);
         let first = first_line(&mut text, &mut head, bytes_max + 1)?;
         let types = Some(&expected.types).filter(|_| expected.verbatim_bytes_max.is_none());
-        let format = expected.format.unwrap_or_else(|| Format::of(&head[first.clone()]));
-        let delimiter = format::delimiter(format, &head[first]);
-        let source: Source = Box::new(Cursor::new(head).chain(text));
+        let first = head[first].trim_ascii();
+        let mut format = expected.format.unwrap_or_else(|| Format::of(first));
+        let (is_detected, is_blank) = (expected.format.is_none(), first.is_empty());
+        let is_table = matches!(format, Format::Csv | Format::Tsv);
+        let is_text = is_detected && !matches!(first.first(), None | Some(b'{' | b'['));
+        let may_be_array = is_detected && format == Format::Ndjson && first.starts_with(b"[");
+        let is_table_likely =
+            expected.is_table_likely || expected.types.requires_object() || header::declared_delimiter(&head).is_some();
+        let mut layout = None;
+        if is_table || is_text && is_table_likely || is_detected && expected.header_line.is_some() {
+            layout = header::find(&mut text, &mut head, expected, is_table)?;
+        } else if may_be_array && expected.types.requires_object() && is_at_end(&mut text, &mut head)? {
+            format = Format::Json;
+        }
+        let mut head = Cursor::new(head);
+        head.set_position(layout.as_ref().map_or(0, |layout| layout.offset as u64));
+        let source: Source = Box::new(head.chain(text));
         let mut detail = String::new();
-        let reading = match format {
-            Format::Ndjson => Reading::Lines(Lines::new(source, types, bytes_max)),
-            Format::Lines => Reading::Lines(Lines::new(source, None, bytes_max)),
-            Format::Json => Reading::Values(Values::new(source, &expected.types)),
-            Format::Csv | Format::Tsv => {
-                let table = Table::new(source, delimiter, expected)?;
-                detail = format!(" with the columns {}", table.columns().join(", "));
-                Reading::Table(table)
+        let reading = match (layout, format) {
+            (Some(layout), _) => {
+                let (line, has_tabs) = (layout.line, layout.dialect.delimiter == b'\t');
+                let table = Table::new(source, layout, expected)?;
+                format = if has_tabs { Format::Tsv } else { Format::Csv };
+                detail = format!(" with the columns {}", table.fields().join(", "));
+                if line > 1 {
+                    detail += &format!(" (header on line {line})");
+                }
+                Reading::Table(Box::new(table))
+            }
+            (None, Format::Ndjson) => Reading::Lines(Lines::new(source, types, bytes_max)),
+            (None, Format::Lines) => Reading::Lines(Lines::new(source, None, bytes_max)),
+            (None, Format::Json) => Reading::Values(Values::new(source, &expected.types)),
+            (None, Format::Csv | Format::Tsv) if is_blank => Reading::Lines(Lines::new(source, None, bytes_max)),
+            (None, Format::Csv | Format::Tsv) => {
+                return Err(Unreadable::new("it has no header", "Add a row with the column names."));
             }
         };
         Ok(Payloads {
             description: format!("{format}{detail}{compression}"),
             text_bytes,
             reading,
+            may_be_array: may_be_array && format == Format::Ndjson && !expected.types.allows_array(),
+            is_unexpected_text: is_detected && format == Format::Lines && expected.types.requires_object(),
+            count: 0,
         })
     }
 
@@ -170,10 +246,27 @@ impl Payloads {
     /// # Errors
     /// The rest of the file cannot be read.
     pub fn next_payload(&mut self) -> Result<Option<Payload>, Unreadable> {
-        match &mut self.reading {
+        let payload = match &mut self.reading {
             Reading::Lines(lines) => lines.next_payload(),
             Reading::Values(values) => values.next_payload(),
             Reading::Table(table) => table.next_payload(),
+        }?;
+        self.count += u64::from(payload.is_some());
+        Ok(payload)
+    }
+
+    /// Returns the signs that the file was not read as its author intended. Call this at the end of the file.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let array = "the file is a JSON array on one line, which is read as one payload. To send each element as a \
+                     command, add --format json. If the command takes the whole array, add --format ndjson";
+        let text = "the command takes JSON objects, but the file is read as lines of text, because it starts with \
+                    neither JSON nor a header. Remove the lines before the data, or specify --format";
+        match &self.reading {
+            Reading::Table(table) => table.warnings(),
+            Reading::Lines(_) if self.may_be_array && self.count == 1 => vec![array.to_owned()],
+            Reading::Lines(_) if self.is_unexpected_text => vec![text.to_owned()],
+            Reading::Lines(_) | Reading::Values(_) => Vec::new(),
         }
     }
 }
@@ -200,6 +293,12 @@ fn first_line(
     }
 }
 
+/// Reads blank lines into `head`, and returns whether the file ends after them.
+fn is_at_end(text: &mut impl BufRead, head: &mut Vec<u8>) -> Result<bool, Unreadable> {
+    let next = first_line(text, head, head.len() + COMMAND_BYTES_MAX)?;
+    Ok(next.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -215,6 +314,12 @@ mod tests {
             });
         }
         Ok((payloads.description().to_owned(), read))
+    }
+
+    pub(super) fn warnings(text: &str, expected: &ReadOptions) -> Vec<String> {
+        let mut payloads = Payloads::open(Box::new(Cursor::new(text.to_owned())), expected).unwrap();
+        while payloads.next_payload().unwrap().is_some() {}
+        payloads.warnings()
     }
 
     fn read(bytes: &[u8]) -> (String, Vec<String>) {
@@ -253,6 +358,34 @@ mod tests {
     }
 
     #[test]
+    fn schema_decides_about_an_array_on_one_line() {
+        let of_type = |name: &str| ReadOptions {
+            types: Types::of_schema(&serde_json::json!({"type": name})),
+            ..ReadOptions::default()
+        };
+        let (array, unknown) = ("[{}, {}]\n\n", ReadOptions::default());
+        for (options, payloads, warns) in [
+            (&of_type("object"), 2, false),
+            (&of_type("array"), 1, false),
+            (&unknown, 1, true),
+        ] {
+            assert_eq!(read_as(array.as_bytes(), options).unwrap().1.len(), payloads);
+            assert_eq!(warnings(array, options).concat().contains("--format json"), warns);
+        }
+        assert_eq!(
+            read_as(b"[1,2]\n{}\n", &of_type("object")).unwrap().1,
+            ["1 [1,2]", "2 {}"]
+        );
+        assert_eq!(warnings("[1]\n[2]\n", &unknown), [""; 0]);
+        assert_eq!(warnings("// comment\n[{}]\n", &of_type("object")).len(), 1);
+        let ndjson = ReadOptions {
+            format: Some(Format::Ndjson),
+            ..unknown
+        };
+        assert_eq!(warnings(array, &ndjson), [""; 0]);
+    }
+
+    #[test]
     fn compressed_files_are_decompressed() {
         use std::io::Write;
         let text = b"{\"a\":1}\n{\"a\":2}\n";
@@ -285,6 +418,7 @@ mod tests {
         assert!(sheet.contains("spreadsheet") && sheet.contains("CSV"), "{sheet}");
         let cut = refused(b"[\n{\"a\":1},\n{\"a\":");
         assert!(cut.contains("value 2") && cut.contains("line 3"), "{cut}");
+        assert!(refused(b"[\n{},\n]").contains("extra comma"));
         let wrong = refused(b"[\n{\"a\":1},\n{'a':2}]");
         assert!(wrong.contains("value 2"), "{wrong}");
     }

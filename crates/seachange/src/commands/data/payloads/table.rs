@@ -1,166 +1,243 @@
-use std::io::Read;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+//! Converts the rows of a CSV or TSV file to payloads.
+
+use std::collections::{BTreeSet, VecDeque};
 
 use client::wire::limits::COMMAND_BYTES_MAX;
-use csv::{ErrorKind, Position, StringRecord};
+use csv::StringRecord;
 use serde_json::Value;
 
 use super::cell::Kinds;
-use super::{InvalidPayload, Payload, ReadOptions, Source, Unreadable};
+use super::header::Layout;
+use super::number::Notation;
+use super::rows::Rows;
+use super::validation::Violation;
+use super::{InvalidPayload, Payload, ReadOptions, Skipped, Source, Types, Unreadable};
 
-/// Maximum number of bytes to read for one row. It exceeds the command size limit because the CSV reader reads ahead.
-const ROW_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
+/// Maximum number of characters of a cell that a message shows.
+const CELL_CHARS_MAX: usize = 40;
+/// The labels of a row of totals.
+const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
 
 /// Reads a CSV or TSV file with a header. Each row becomes a JSON object with one field per cell.
 pub(super) struct Table {
-    rows: csv::Reader<Bounded>,
-    /// Remaining byte budget for the current row.
-    left: Arc<AtomicUsize>,
-    /// The JSON-quoted name and the types of each column, or `None` for an unnamed column.
-    columns: Vec<Option<(String, Kinds)>>,
-    names: Vec<String>,
+    rows: Rows<Source>,
+    /// The rows above the header that have not been returned yet.
+    preamble: VecDeque<(u64, Skipped)>,
+    columns: Vec<Column>,
+    types: Types,
+    /// The fields of the columns that the user wants as strings, whatever the schema says.
+    text_fields: Vec<String>,
+    notation: Notation,
+    accepts_ambiguous_numbers: bool,
+    warnings: Warnings,
 }
 
-/// A reader that fails if one row is too long. Otherwise, an unbalanced quotation mark would load the rest of the file
-/// into memory.
-///
-/// It also normalizes line endings to `\n`, because the CSV reader would miscount other line endings.
-struct Bounded {
-    source: Source,
-    left: Arc<AtomicUsize>,
-    /// Whether the last byte was a carriage return.
-    after_cr: bool,
+struct Column {
+    /// The text in the header.
+    title: String,
+    /// The name of the field. Empty for an unnamed column, whose cells are dropped.
+    field: String,
+    /// The name as a JSON string.
+    quoted: String,
+    kinds: Kinds,
 }
 
-impl Read for Bounded {
-    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
-        let left = self.left.load(Ordering::Relaxed);
-        if left == 0 {
-            let what = format!("it has more than {ROW_BYTES_MAX} bytes: a closing quotation mark may be missing");
-            return Err(Unreadable::new(what, "").into());
-        }
-        let most = out.len().min(left);
-        loop {
-            let read = self.source.read(&mut out[..most])?;
-            let mut written = 0;
-            for at in 0..read {
-                let byte = out[at];
-                let is_second = std::mem::replace(&mut self.after_cr, byte == b'\r') && byte == b'\n';
-                if !is_second {
-                    out[written] = if byte == b'\r' { b'\n' } else { byte };
-                    written += 1;
-                }
-            }
-            if written > 0 || read == 0 {
-                self.left.store(left - written, Ordering::Relaxed);
-                return Ok(written);
-            }
-        }
-    }
+/// Signs that the file was misread, with at most one example of each.
+#[derive(Default)]
+struct Warnings {
+    dropped_cell: Option<String>,
+    ambiguous_number: Option<String>,
+    totals: Option<String>,
 }
 
 impl Table {
-    pub(super) fn new(source: Source, delimiter: u8, expected: &ReadOptions) -> Result<Table, Unreadable> {
-        let left = Arc::new(AtomicUsize::new(ROW_BYTES_MAX));
-        let bounded = Bounded {
-            source,
-            left: left.clone(),
-            after_cr: false,
-        };
-        let mut rows = csv::ReaderBuilder::new().delimiter(delimiter).from_reader(bounded);
-        let header = rows.headers().map_err(|error| unreadable(error, 1))?;
-        let names: Vec<String> = header.iter().map(|name| name.trim().to_owned()).collect();
-        if let Some(twice) = (1..names.len()).find(|at| !names[*at].is_empty() && names[..*at].contains(&names[*at])) {
-            let what = format!("its header has two columns named {:?}", names[twice]);
-            return Err(Unreadable::new(what, "Give each column a unique name."));
-        }
-        if let Some(unknown) = expected.text.iter().find(|name| !names.contains(name)) {
-            let what = format!("it has no column {unknown:?}, which was specified with --text");
-            return Err(Unreadable::new(what, format!("Its columns are {}.", names.join(", "))));
-        }
-        let column = |name: &String| {
-            let kinds = if expected.text.contains(name) {
+    /// Creates a reader. `source` must start with the header.
+    pub(super) fn new(source: Source, layout: Layout, expected: &ReadOptions) -> Result<Table, Unreadable> {
+        let mut rows = Rows::new(source, layout.dialect, layout.line - 1);
+        let header = rows.next_row()?.map(|(_, header)| header).unwrap_or_default();
+        let titles: Vec<String> = header.iter().map(|title| title.trim().to_owned()).collect();
+        let fields = expected.types.field_names(&titles);
+        check_header(&titles, &fields, layout.line, expected)?;
+        let mut text_fields = Vec::new();
+        let column = |(title, field): (String, String)| {
+            let kinds = if expected.text.contains(&title) || expected.text.contains(&field) {
+                text_fields.push(field.clone());
                 Kinds::TEXT
             } else {
-                expected.types.of_field(name)
+                expected.types.of_field(&field)
             };
-            (!name.is_empty()).then(|| (Value::from(name.as_str()).to_string(), kinds))
+            let quoted = Value::from(field.as_str()).to_string();
+            Column {
+                title,
+                field,
+                quoted,
+                kinds,
+            }
         };
+        let columns = titles.into_iter().zip(fields).map(column).collect();
         Ok(Table {
-            columns: names.iter().map(column).collect(),
-            names: names.into_iter().filter(|name| !name.is_empty()).collect(),
             rows,
-            left,
+            preamble: layout.skipped.into(),
+            columns,
+            types: expected.types.clone(),
+            text_fields,
+            notation: Notation {
+                mark: expected.decimal_mark,
+                delimiter: layout.dialect.delimiter,
+            },
+            accepts_ambiguous_numbers: expected.accepts_ambiguous_numbers,
+            warnings: Warnings::default(),
         })
     }
 
-    /// Returns the column names, omitting unnamed columns.
-    pub(super) fn columns(&self) -> &[String] {
-        &self.names
+    /// Returns the field names, omitting unnamed columns.
+    pub(super) fn fields(&self) -> Vec<&str> {
+        let fields = self.columns.iter().map(|column| column.field.as_str());
+        fields.filter(|field| !field.is_empty()).collect()
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warnings = &self.warnings;
+        let all = [&warnings.dropped_cell, &warnings.ambiguous_number, &warnings.totals];
+        all.into_iter().flatten().cloned().collect()
     }
 
     pub(super) fn next_payload(&mut self) -> Result<Option<Payload>, Unreadable> {
-        self.left.store(ROW_BYTES_MAX, Ordering::Relaxed);
-        let mut row = StringRecord::new();
-        let next = self.rows.position().line();
-        let (position, content) = match self.rows.read_record(&mut row) {
-            Ok(false) => return Ok(None),
-            Ok(true) => (line(row.position()), self.object(&row)),
-            Err(error) => match error.kind() {
-                ErrorKind::UnequalLengths { pos, expected_len, len } => {
-                    let (row, header) = (*len, *expected_len);
-                    (line(pos.as_ref()), Err(InvalidPayload::CellCount { row, header }))
-                }
-                _ => return Err(unreadable(error, next)),
-            },
+        if let Some((position, skipped)) = self.preamble.pop_front() {
+            let content = Err(InvalidPayload::Skipped(skipped));
+            return Ok(Some(Payload { position, content }));
+        }
+        let Some((position, row)) = self.rows.next_row()? else {
+            return Ok(None);
+        };
+        let content = if row.iter().all(|cell| cell.trim().is_empty()) {
+            Err(InvalidPayload::Skipped(Skipped::Empty))
+        } else if row.len() != self.columns.len() {
+            let (row, header) = (row.len() as u64, self.columns.len() as u64);
+            Err(InvalidPayload::CellCount { row, header })
+        } else if self.is_header(&row) {
+            Err(InvalidPayload::Skipped(Skipped::RepeatedHeader))
+        } else {
+            let object = self.object(position, &row);
+            let is_totals = object.is_ok() && TOTALS.iter().any(|label| row[0].trim().eq_ignore_ascii_case(label));
+            self.warnings.totals =
+                is_totals.then(|| format!("the last row, on line {position}, is read as data, but looks like totals"));
+            object
         };
         Ok(Some(Payload { position, content }))
     }
 
-    fn object(&self, row: &StringRecord) -> Result<Vec<u8>, InvalidPayload> {
+    /// Returns whether a row repeats the header, as it does where two files were concatenated.
+    fn is_header(&self, row: &StringRecord) -> bool {
+        let is_title = |(column, cell): (&Column, &str)| cell.trim_start_matches('\u{feff}').trim() == column.title;
+        self.columns.iter().zip(row).all(is_title) && self.fields().len() > 1
+    }
+
+    fn object(&mut self, line: u64, row: &StringRecord) -> Result<Vec<u8>, InvalidPayload> {
+        let invalid = |reason: String| InvalidPayload::Cell {
+            reason,
+            cells: row.iter().map(str::to_owned).collect(),
+        };
         let mut object = String::from("{");
-        for (column, cell) in self.columns.iter().zip(row) {
-            let Some((name, kinds)) = column else { continue };
-            let Some(cell) = kinds.read(cell) else { continue };
+        for (at, (column, cell)) in self.columns.iter().zip(row).enumerate() {
+            if column.field.is_empty() {
+                // pandas writes its index as an unnamed first column.
+                if at > 0 && !cell.trim().is_empty() {
+                    self.warnings.dropped_cell.get_or_insert_with(|| {
+                        let (number, cell) = (at + 1, excerpt(cell));
+                        format!("column {number} has no name, so its cells are ignored, such as {cell} on line {line}")
+                    });
+                }
+                continue;
+            }
+            let mut read = column.kinds.read(cell, self.notation);
+            if read.is_err() && self.accepts_ambiguous_numbers {
+                read = column.kinds.read(cell, Notation::PLAIN);
+                self.warnings.ambiguous_number.get_or_insert_with(|| {
+                    let cell = excerpt(cell);
+                    format!(
+                        "{cell} on line {line} is ambiguous: a point is read as a decimal point, and a comma as text"
+                    )
+                });
+            }
+            let read = read.map_err(|error| invalid(format!("column {:?}: {} {error}", column.field, excerpt(cell))));
+            let Some(value) = read? else { continue };
             if object.len() > 1 {
                 object.push(',');
             }
-            object.push_str(name);
+            object.push_str(&column.quoted);
             object.push(':');
-            object.push_str(&cell);
+            object.push_str(&value);
         }
         object.push('}');
         if object.len() > COMMAND_BYTES_MAX {
-            Err(InvalidPayload::TooLarge)
-        } else {
-            Ok(object.into_bytes())
+            return Err(InvalidPayload::TooLarge);
         }
+        match self.types.check(&object, &self.text_fields) {
+            Ok(()) => Ok(object.into_bytes()),
+            Err(violation) => Err(invalid(self.describe(&violation, row))),
+        }
+    }
+
+    fn describe(&self, violation: &Violation, row: &StringRecord) -> String {
+        let problem = format!("does not fit the schema, which requires {}", violation.expected);
+        let Some((field, inner)) = violation.path.split_first() else {
+            return format!("the row {problem}");
+        };
+        let Some((_, cell)) = self.columns.iter().zip(row).find(|(column, _)| column.field == *field) else {
+            return format!("the row {problem} for {field:?}");
+        };
+        let place = if inner.is_empty() { "" } else { " at /" };
+        format!(
+            "column {field:?}: {} {problem}{place}{}",
+            excerpt(cell),
+            inner.join("/")
+        )
     }
 }
 
-fn line(position: Option<&Position>) -> u64 {
-    position.map_or(0, Position::line)
+fn check_header(titles: &[String], fields: &[String], line: u64, expected: &ReadOptions) -> Result<(), Unreadable> {
+    let columns = || {
+        let named = titles.iter().map(String::as_str).filter(|title| !title.is_empty());
+        format!("Its columns are {}.", named.collect::<Vec<_>>().join(", "))
+    };
+    let missing = expected.types.missing(fields);
+    if !missing.is_empty() {
+        let missing: Vec<String> = missing.iter().map(|field| format!("{field:?}")).collect();
+        let missing = missing.join(", ");
+        let what = format!("its header, on line {line}, lacks columns that the command's schema requires: {missing}");
+        let remedy = "Add or rename them, specify another line with --header-line, or use --ignore-schema.";
+        return Err(Unreadable::new(what, format!("{} {remedy}", columns())));
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = titles.iter().find(|title| !title.is_empty() && !seen.insert(*title)) {
+        let what = format!("its header has two columns named {twice:?}");
+        return Err(Unreadable::new(what, "Give each column a unique name."));
+    }
+    let is_unknown = |name: &&String| !titles.contains(name) && !fields.contains(name);
+    if let Some(unknown) = expected.text.iter().find(is_unknown) {
+        let what = format!("it has no column {unknown:?}, which was specified with --text");
+        return Err(Unreadable::new(what, columns()));
+    }
+    Ok(())
 }
 
-fn unreadable(error: csv::Error, line: u64) -> Unreadable {
-    match error.into_kind() {
-        ErrorKind::Io(error) => {
-            let unreadable = Unreadable::from(error);
-            if unreadable.what.starts_with("line ") {
-                unreadable
-            } else {
-                let what = format!("the row on line {line} cannot be read: {}", unreadable.what);
-                Unreadable::new(what, unreadable.remedy)
-            }
-        }
-        kind => Unreadable::new(format!("the row on line {line} cannot be read: {kind:?}"), ""),
+/// Returns the start of a cell in quotation marks, with control characters escaped.
+fn excerpt(cell: &str) -> String {
+    match cell.char_indices().nth(CELL_CHARS_MAX) {
+        Some((end, _)) => format!("{:?}…", &cell[..end]),
+        None => format!("{cell:?}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::read_as;
+    use expect_test::expect;
+    use serde_json::json;
+
+    use super::super::DecimalMark;
+    use super::super::rows::ROW_BYTES_MAX;
+    use super::super::tests::{read_as, warnings};
     use super::*;
 
     fn read(text: &str) -> (String, Vec<String>) {
@@ -213,5 +290,82 @@ mod tests {
         assert!(twice.what.contains("\"a\""), "{twice}");
         let latin = read_as(b"a,b\n1,2\nM\xfcller,3\n", &ReadOptions::default()).unwrap_err();
         assert!(latin.what.contains("line 3"), "{latin}");
+    }
+
+    fn accounts() -> ReadOptions {
+        let schema = json!({"required": ["id", "balance"], "properties": {
+            "id": {"type": "string"},
+            "balance": {"type": "integer", "minimum": 0},
+            "kind": {"enum": ["cash", "card"]},
+            "tags": {"type": "array", "items": {"type": "string"}},
+        }});
+        ReadOptions {
+            types: Types::of_schema(&schema),
+            ..ReadOptions::default()
+        }
+    }
+
+    #[test]
+    fn row_with_an_invalid_cell_has_no_payload() {
+        let text = "sep=;\nReport;;;\nID;Balance;Kind;Tags\na;1.200;;\n;;;\n\nb;n/a;;\nc;-1;;\nd;;;\ne;1;coin;\nf;1;;[1]\n\
+                    ID;Balance;Kind;Tags\ng;1.234.567;;\nh;2,5;;\n";
+        let rows = read_as(text.as_bytes(), &accounts()).unwrap().1;
+        expect![[r#"
+            1 ! it is above the header
+            2 ! it is above the header
+            4 ! column "balance": "1.200" is ambiguous: it means 1.2 with --decimal-mark point, and 1200 with --decimal-mark comma
+            5 ! it is empty
+            6 ! it is empty
+            7 ! column "balance": "n/a" does not fit the schema, which requires an integer
+            8 ! column "balance": "-1" does not fit the schema, which requires at least 0
+            9 ! column "balance": "" does not fit the schema, which requires a value
+            10 ! column "kind": "coin" does not fit the schema, which requires "cash" or "card"
+            11 ! column "tags": "[1]" does not fit the schema, which requires a string at /0
+            12 ! it repeats the header
+            13 {"id":"g","balance":1234567}
+            14 ! column "balance": "2,5" does not fit the schema, which requires an integer"#]]
+        .assert_eq(&rows.join("\n"));
+    }
+
+    #[test]
+    fn flags_resolve_invalid_cells() {
+        let text = b"id; Balance\na; 1.200\n";
+        let comma = ReadOptions {
+            decimal_mark: Some(DecimalMark::Comma),
+            ..accounts()
+        };
+        assert_eq!(read_as(text, &comma).unwrap().1, [r#"2 {"id":"a","balance":1200}"#]);
+        let as_text = ReadOptions {
+            text: vec!["Balance".into()],
+            ..accounts()
+        };
+        assert_eq!(
+            read_as(text, &as_text).unwrap().1,
+            [r#"2 {"id":"a","balance":"1.200"}"#]
+        );
+    }
+
+    #[test]
+    fn ambiguous_number_is_reported_without_schema() {
+        let text = "a;b\nx;1.200\n";
+        assert!(read(text).1[0].starts_with("2 ! column \"b\""));
+        let lenient = ReadOptions {
+            accepts_ambiguous_numbers: true,
+            ..ReadOptions::default()
+        };
+        assert_eq!(
+            read_as(text.as_bytes(), &lenient).unwrap().1,
+            [r#"2 {"a":"x","b":1.200}"#]
+        );
+        assert!(warnings(text, &lenient)[0].contains("\"1.200\" on line 2"));
+    }
+
+    #[test]
+    fn dropped_cells_and_totals_cause_warnings() {
+        let warnings = |text| warnings(text, &ReadOptions::default()).join("\n");
+        assert!(warnings("a,,b\n1,,2\n1,x,2\n").contains("column 2"));
+        assert!(warnings("a,b,c\nx,y,1\nTotal,,1\n,,\n").contains("line 3"));
+        assert_eq!(warnings(",a,\n0,1,\n"), "");
+        assert_eq!(warnings("a,b\ntotal,1\nx,2\n"), "");
     }
 }

@@ -45,7 +45,8 @@ pub(super) struct Dispatch {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Send(Claim, Bytes),
-    /// The line does not contain a valid payload.
+    /// The line does not contain a valid payload, or is not data. It is dispatched in order like any other line, so
+    /// that exactly one run reports it.
     Reject(u64, InvalidPayload),
 }
 
@@ -200,6 +201,7 @@ impl Remainder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::data::payloads::Skipped;
 
     fn lines(positions: impl IntoIterator<Item = u64>) -> Vec<Payload> {
         let payload = |line| Payload {
@@ -250,6 +252,28 @@ mod tests {
         assert_eq!(sent(&mut second), [(17, 2, 2), (17, 5, 2), (17, 8, 2)]);
         (2..=8).for_each(|line| second.complete(line));
         assert_eq!(second.remainder(true), None);
+    }
+
+    #[test]
+    fn skipped_lines_belong_to_exactly_one_run() {
+        let mut file = lines(1..=9);
+        for at in [0, 2, 7] {
+            file[at].content = Err(InvalidPayload::Skipped(Skipped::Empty));
+        }
+        let mut first = dispatch("1-", None);
+        first.offer(file.clone());
+        first.opened(17);
+        let expected = [(0, 1, 0), (17, 2, 2), (0, 3, 0), (17, 4, 2), (17, 5, 2), (17, 6, 2)];
+        assert_eq!(sent(&mut first), expected);
+        first.lost(4, true);
+        [2, 5, 6].into_iter().for_each(|line| first.complete(line));
+        let rest = first.remainder(true).unwrap();
+        assert_eq!(rest.flags(), "--lines 4,7- --session 17");
+
+        file.retain(|payload| rest.lines.contains(payload.position));
+        let mut second = Dispatch::new(rest.lines, rest.session, 4);
+        second.offer(file);
+        assert_eq!(sent(&mut second), [(17, 4, 4), (17, 7, 4), (0, 8, 0), (17, 9, 4)]);
     }
 
     #[test]

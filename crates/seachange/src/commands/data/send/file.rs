@@ -104,7 +104,10 @@ async fn begin(
         format: arguments.format,
         text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
         types: types(arguments, environment).await?,
-        verbatim_bytes_max: None,
+        header_line: arguments.header_line,
+        decimal_mark: arguments.decimal_mark,
+        is_table_likely: has_table_extension(path),
+        ..ReadOptions::default()
     };
     let reading = reading::begin(file, bytes_total, expected, selection, environment).await;
     reading.map_err(|unreadable| {
@@ -115,6 +118,13 @@ async fn begin(
         );
         CliError::failed(what, unreadable.remedy).with_code("unreadable").into()
     })
+}
+
+/// Returns whether a file has a name such as `rows.csv` or `rows.tsv.gz`.
+fn has_table_extension(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
+    matches!(name.rsplit_once('.'), Some((_, "csv" | "tsv")))
 }
 
 /// Returns the display name of an input path.
@@ -129,6 +139,9 @@ fn display_name(path: &Path) -> String {
 /// Returns the payload's field types from the command's schema, if it has one. An unknown command is detected when the
 /// first line is sent.
 async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Result<Types> {
+    if arguments.ignore_schema {
+        return Ok(Types::default());
+    }
     let admin = arguments.cluster.admin(environment)?;
     let app: ApplicationInfo = match admin.app(&arguments.app).await {
         Ok(app) => app,
@@ -170,13 +183,13 @@ impl Run<'_> {
                 }
             }
             while let Some(next) = self.dispatch.next() {
-                self.report.summary.sent += 1;
                 match next {
                     Next::Send(key, payload) => {
+                        self.report.summary.sent += 1;
                         in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
                     }
                     Next::Reject(line, invalid) => {
-                        let written = self.report.failed(line, "unreadable", invalid.to_string(), None);
+                        let written = self.report.not_sent(line, invalid);
                         self.stop_on_write_error(written);
                     }
                 }
@@ -202,6 +215,10 @@ impl Run<'_> {
                 Event::Interrupted => self.interrupted(in_flight.len()),
                 Event::Completed(line) => self.handle_result(line),
                 Event::Read(None) => self.is_read = true,
+                Event::Read(Some(Batch::Warnings(warnings))) => {
+                    self.report.summary.warnings = warnings;
+                    self.is_read = true;
+                }
                 Event::Read(Some(Batch::Payloads(payloads))) => self.dispatch.offer(payloads),
                 Event::Read(Some(Batch::Unreadable(unreadable))) => self.stop(End::Unreadable(unreadable)),
             }
@@ -328,7 +345,7 @@ impl Run<'_> {
             }
             Some(End::Interrupted) | None if summary.refused + summary.failed > 0 => {
                 let what = format!("{} commands were not applied", summary.refused + summary.failed);
-                CliError::failed(what, "")
+                CliError::failed(what, self.report.invalid_lines_remedy())
             }
             Some(End::Interrupted) | None => return Ok(()),
         };

@@ -16,7 +16,7 @@ use client::wire::limits::COMMAND_BYTES_MAX;
 use client::wire::{CommandOutcome, CommandReply};
 use environment::Environment;
 
-use super::payloads::Format;
+use super::payloads::{DecimalMark, Format};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{home, output};
@@ -57,6 +57,15 @@ pub struct Arguments {
     /// CSV or TSV columns to keep as strings, even if they look like numbers
     #[arg(long, requires = "file", value_name = "COLUMN[,…]", value_delimiter = ',')]
     pub text: Vec<String>,
+    /// Line of the CSV or TSV header, if it is not found automatically; the lines above it are skipped
+    #[arg(long, requires = "file", value_name = "LINE", value_parser = clap::value_parser!(u64).range(1..))]
+    pub header_line: Option<u64>,
+    /// Decimal mark of the numbers in a CSV or TSV file; required for ambiguous numbers such as 1.200
+    #[arg(long, requires = "file", value_name = "MARK")]
+    pub decimal_mark: Option<DecimalMark>,
+    /// Read the file as if the command had no schema
+    #[arg(long, requires = "file")]
+    pub ignore_schema: bool,
     /// Append each line that was not applied to this file, as JSON with the reason
     #[arg(long, requires = "file", value_name = "FILE.ndjson", value_parser = home::path())]
     pub rejects: Option<PathBuf>,

@@ -26,6 +26,8 @@ const BATCHES_WAITING: usize = 4;
 pub(super) enum Batch {
     Payloads(Vec<Payload>),
     Unreadable(Unreadable),
+    /// The last message, if the whole file could be read.
+    Warnings(Vec<String>),
 }
 
 /// A file that is being read.
@@ -125,7 +127,7 @@ async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, t
         while batch.len() < batch_max && bytes < BATCH_BYTES {
             match payloads.next_payload() {
                 Ok(Some(payload)) if selection.contains(payload.position) => {
-                    bytes += payload.content.as_ref().map_or(0, Vec::len);
+                    bytes += payload.bytes();
                     batch.push(payload);
                 }
                 Ok(Some(_)) => {}
@@ -144,7 +146,10 @@ async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, t
         }
         match ended {
             None => {}
-            Some(Ok(())) => return,
+            Some(Ok(())) => {
+                let _ = to.send(Batch::Warnings(payloads.warnings())).await;
+                return;
+            }
             Some(Err(unreadable)) => {
                 let _ = to.send(Batch::Unreadable(unreadable)).await;
                 return;

@@ -1,5 +1,6 @@
 //! The results of sending a file: counts, the lines that were not applied, and how to resume.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -10,11 +11,15 @@ use client::wire::{CommandOutcome, CommandReply};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use super::selection::Selection;
 use crate::cli::exit::CliError;
 use crate::cli::output;
+use crate::commands::data::payloads::{InvalidPayload, Skipped};
 
 /// Maximum number of line errors that are listed individually. The rest are only counted.
 const LISTED_MAX: usize = 10;
+/// Maximum number of invalid lines for which the flag to send them again is printed.
+const SELECTED_MAX: usize = 100;
 
 /// Totals for one run.
 #[derive(Debug, Default, Serialize)]
@@ -22,8 +27,15 @@ pub(super) struct Summary {
     pub(super) sent: u64,
     pub(super) applied: u64,
     pub(super) refused: u64,
+    /// Number of lines that failed, including the invalid ones.
     pub(super) failed: u64,
     pub(super) unknown: u64,
+    /// Number of lines that were not sent: the sum of the next four fields.
+    skipped: u64,
+    invalid: u64,
+    above_header: u64,
+    empty: u64,
+    repeated_headers: u64,
     /// Number of automatic retries by the client.
     pub(super) retried: u64,
     pub(super) seconds: f64,
@@ -36,6 +48,9 @@ pub(super) struct Summary {
     /// The flags that make a later run send the remaining lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) go_on: Option<String>,
+    /// Signs that the file was misread.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
 }
 
 /// An error for one line.
@@ -44,6 +59,14 @@ struct LineError {
     line: u64,
     code: &'static str,
     detail: String,
+}
+
+/// What the rejects file records of a line.
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    Payload(&'a Bytes),
+    Cells(&'a [String]),
+    Nothing,
 }
 
 /// A record in the rejects file.
@@ -56,12 +79,17 @@ struct Reject<'a> {
     /// A payload that is not JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_text: Option<String>,
+    /// The cells of a row that could not be converted to a payload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cells: Option<&'a [String]>,
 }
 
 pub(super) struct Report {
     pub(super) summary: Summary,
     errors: Vec<LineError>,
     error_count: u64,
+    /// The first `SELECTED_MAX` invalid lines.
+    invalid_lines: BTreeSet<u64>,
     rejects: Option<(BufWriter<File>, PathBuf)>,
 }
 
@@ -77,6 +105,7 @@ impl Report {
             summary: Summary::default(),
             errors: Vec::new(),
             error_count: 0,
+            invalid_lines: BTreeSet::new(),
             rejects: rejects.map(open).transpose()?,
         })
     }
@@ -94,7 +123,7 @@ impl Report {
             CommandOutcome::Refused => {
                 summary.refused += 1;
                 let reason = format!("refused: {}", output::text(&reply.reply));
-                self.record_error(line, "refused", reason, Some(payload))
+                self.record_error(line, "refused", reason, Content::Payload(payload))
             }
         }
     }
@@ -108,14 +137,48 @@ impl Report {
         payload: Option<&Bytes>,
     ) -> std::io::Result<()> {
         self.summary.failed += 1;
-        self.record_error(line, code, detail, payload)
+        self.record_error(line, code, detail, payload.map_or(Content::Nothing, Content::Payload))
+    }
+
+    /// Records a line that has no payload.
+    pub(super) fn not_sent(&mut self, line: u64, reason: InvalidPayload) -> std::io::Result<()> {
+        let summary = &mut self.summary;
+        summary.skipped += 1;
+        let content = match &reason {
+            InvalidPayload::Skipped(skipped) => {
+                *match skipped {
+                    Skipped::AboveHeader => &mut summary.above_header,
+                    Skipped::Empty => &mut summary.empty,
+                    Skipped::RepeatedHeader => &mut summary.repeated_headers,
+                } += 1;
+                return Ok(());
+            }
+            InvalidPayload::Cell { cells, .. } => Content::Cells(cells),
+            InvalidPayload::TooLarge | InvalidPayload::CellCount { .. } => Content::Nothing,
+        };
+        summary.invalid += 1;
+        summary.failed += 1;
+        if self.invalid_lines.len() < SELECTED_MAX {
+            self.invalid_lines.insert(line);
+        }
+        self.record_error(line, "unreadable", reason.to_string(), content)
+    }
+
+    /// Returns instructions for sending the invalid lines without repeating the others. Empty if there are none.
+    pub(super) fn invalid_lines_remedy(&self) -> String {
+        let flag = match self.summary.invalid {
+            0 => return String::new(),
+            count if count > self.invalid_lines.len() as u64 => "--lines".to_owned(),
+            _ => Selection::of(&self.invalid_lines).flag(),
+        };
+        format!("The invalid lines were not sent. Correct them, and send only those lines with {flag}")
     }
 
     /// Records a line that may have been applied, but whose outcome can no longer be determined.
     pub(super) fn outcome_unknown(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
         self.summary.unknown += 1;
         let detail = "the session has expired, so it is no longer possible to tell whether the command was applied";
-        self.record_error(line, "outcome_unknown", detail.to_owned(), Some(payload))
+        self.record_error(line, "outcome_unknown", detail.to_owned(), Content::Payload(payload))
     }
 
     fn record_error(
@@ -123,16 +186,22 @@ impl Report {
         line: u64,
         code: &'static str,
         detail: String,
-        payload: Option<&Bytes>,
+        content: Content<'_>,
     ) -> std::io::Result<()> {
         let error = LineError { line, code, detail };
         if let Some((rejects, _)) = &mut self.rejects {
+            let (payload, cells) = match content {
+                Content::Payload(payload) => (Some(payload), None),
+                Content::Cells(cells) => (None, Some(cells)),
+                Content::Nothing => (None, None),
+            };
             let json = payload.and_then(|payload| serde_json::from_slice(payload).ok());
             let text = payload.filter(|_| json.is_none());
             let reject = Reject {
                 error: &error,
                 payload: json,
                 payload_text: text.map(|payload| String::from_utf8_lossy(payload).into_owned()),
+                cells,
             };
             serde_json::to_writer(&mut *rejects, &reject)?;
             rejects.write_all(b"\n")?;
@@ -162,6 +231,9 @@ impl Report {
             };
             output::progress(format!("and {} more lines{all}", output::grouped(others)));
         }
+        for warning in self.summary.warnings.iter().filter(|_| !json) {
+            output::progress(format!("warning: {warning}"));
+        }
         if let Some((rejects, path)) = &mut self.rejects {
             rejects.flush()?;
             crate::cli::durable_file::sync(rejects.get_ref(), path)?;
@@ -188,7 +260,7 @@ impl Summary {
         let counts = [
             ("applied", self.applied),
             ("refused", self.refused),
-            ("failed", self.failed),
+            ("failed", self.failed - self.invalid),
             ("of unknown outcome", self.unknown),
         ];
         let counts = counts.iter().filter(|(name, count)| *count > 0 || *name == "applied");
@@ -200,6 +272,23 @@ impl Summary {
             elapsed.as_secs_f64(),
             output::grouped(output::per_second(self.applied + self.refused, elapsed))
         );
+        if self.skipped > 0 {
+            let counts = [
+                ("invalid", self.invalid),
+                ("above the header", self.above_header),
+                ("empty", self.empty),
+                ("repeating the header", self.repeated_headers),
+            ];
+            let counts = counts.iter().filter(|(_, count)| *count > 0);
+            let counts: Vec<String> = counts
+                .map(|(name, count)| format!("{} {name}", output::grouped(*count)))
+                .collect();
+            text.push_str(&format!(
+                "; {} skipped: {}",
+                output::grouped(self.skipped),
+                counts.join(", ")
+            ));
+        }
         if self.retried > 0 {
             let retried = output::grouped(self.retried);
             text.push_str(&format!("; {retried} automatic retries"));

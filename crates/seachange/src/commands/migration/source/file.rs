@@ -67,6 +67,8 @@ impl<'a> InputFile<'a> {
             let options = ReadOptions {
                 format,
                 verbatim_bytes_max: self.key_field.is_none().then_some(LINE_BYTES_MAX),
+                accepts_ambiguous_numbers: true,
+                is_table_likely: self.key_field.is_some(),
                 ..ReadOptions::default()
             };
             let mut file = self.file.try_clone()?;
@@ -116,7 +118,8 @@ impl Lines<'_> {
                 return Ok(None);
             };
             let parsed = match (payload.content, self.file.key_field) {
-                // Spreadsheets write an empty row as a line of separators.
+                (Err(InvalidPayload::Skipped(_)), _) => continue,
+                // Only unnamed columns have a value.
                 (Ok(content), _) if content == b"{}" && self.is_table() => continue,
                 (Ok(content), Some(field)) => keyed_document(content, field),
                 (Ok(content), None) => exported_line(content),
@@ -130,6 +133,11 @@ impl Lines<'_> {
                 .map(|line| Some((number, line)))
                 .map_err(|reason| self.invalid(number, &reason));
         }
+    }
+
+    /// Returns the signs that the file was misread. Call this at the end of the file.
+    pub fn warnings(&self) -> Vec<String> {
+        self.payloads.warnings()
     }
 
     /// Returns whether the file is CSV or TSV.
@@ -151,7 +159,7 @@ impl Lines<'_> {
         );
         let remedy = match self.file.key_field {
             Some(_) => {
-                "Use one JSON object per line, or a header in the first line and commas, semicolons or tabs between \
+                "Use one JSON object per line, or a header row and commas, semicolons or tabs between \
                  the columns. --key names the key field."
             }
             None => "Each line must be {\"key\", \"document\"}, or any object with the key field that --key names.",

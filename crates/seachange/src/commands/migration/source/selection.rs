@@ -83,6 +83,9 @@ impl Contents {
                 contents.duplicates.entry(table).or_insert_with(describe).0 += 1;
             }
         }
+        for warning in lines.warnings() {
+            output::progress(format!("warning: {warning}"));
+        }
         Ok(contents)
     }
 

@@ -1,0 +1,188 @@
+//! What a command's JSON Schema says about the columns of a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::cell::Kinds;
+use super::validation::{DEPTH_MAX, PARTS_MAX, Validator, Violation, resolve_ref};
+
+/// The field types from a command's JSON Schema, used to convert and check CSV and TSV cells.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Types {
+    /// The schema, or null if the command has none.
+    schema: Value,
+    /// The types of the payload itself.
+    payload: Kinds,
+    fields: BTreeMap<String, Kinds>,
+    /// The fields that every payload must have.
+    required: BTreeSet<String>,
+    /// The fields that can be an empty string.
+    may_be_empty: BTreeSet<String>,
+}
+
+impl Types {
+    /// Extracts the types of the top-level fields from a JSON Schema.
+    #[must_use]
+    pub fn of_schema(schema: &Value) -> Types {
+        let mut types = Types {
+            schema: schema.clone(),
+            ..Types::default()
+        };
+        let (mut validator, mut left) = (Validator::new(schema), PARTS_MAX);
+        let all = ["allOf", "anyOf", "oneOf"];
+        visit_subschemas(schema, schema, &all, &mut left, 0, &mut |part, left| {
+            types.payload.add(part);
+            for (name, field) in part["properties"].as_object().into_iter().flatten() {
+                let kinds = types.fields.entry(name.clone()).or_default();
+                visit_subschemas(schema, field, &all, left, 0, &mut |part, _| kinds.add(part));
+                if validator.check(field, &Value::from(""), &[], 0).is_ok() {
+                    types.may_be_empty.insert(name.clone());
+                }
+            }
+        });
+        let mut left = PARTS_MAX;
+        visit_subschemas(schema, schema, &["allOf"], &mut left, 0, &mut |part, _| {
+            for name in validator.required(part, 0) {
+                types.fields.entry(name.to_owned()).or_default();
+                types.required.insert(name.to_owned());
+            }
+        });
+        types
+    }
+
+    /// Returns the JSON-quoted names of the fields that have the type `number` but not `integer`.
+    pub(super) fn floats(&self) -> BTreeSet<Vec<u8>> {
+        let floats = self.fields.iter().filter(|(_, kinds)| kinds.is_float());
+        floats
+            .map(|(name, _)| Value::from(name.as_str()).to_string().into_bytes())
+            .collect()
+    }
+
+    pub(super) fn of_field(&self, name: &str) -> Kinds {
+        let kinds = self.fields.get(name).copied().unwrap_or_default();
+        if kinds.text && !self.may_be_empty.contains(name) {
+            kinds.omitted_if_empty()
+        } else {
+            kinds
+        }
+    }
+
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.fields.contains_key(name)
+    }
+
+    pub(super) fn field_count(&self) -> usize {
+        self.fields.len()
+    }
+
+    pub(super) fn has_required(&self) -> bool {
+        !self.required.is_empty()
+    }
+
+    /// Returns whether the schema declares that the payload can be an array.
+    pub(super) fn allows_array(&self) -> bool {
+        self.payload.array
+    }
+
+    /// Returns whether the schema declares that the payload is an object.
+    pub(super) fn requires_object(&self) -> bool {
+        self.payload == Kinds::OBJECT || self.payload == Kinds::default() && !self.fields.is_empty()
+    }
+
+    /// Returns the field for each column. A column such as `First Name` stands for the field `first_name`, unless
+    /// another column or field is spelled like it too. Other columns keep their names.
+    pub(super) fn field_names(&self, columns: &[String]) -> Vec<String> {
+        let (fields, alike) = (by_spelling(self.fields.keys()), by_spelling(columns));
+        let field = |column: &String| {
+            let key = spelling(column);
+            match (fields.get(&key), alike.get(&key)) {
+                (Some(Some(field)), Some(Some(_))) if !key.is_empty() => (*field).clone(),
+                _ => column.clone(),
+            }
+        };
+        columns.iter().map(field).collect()
+    }
+
+    /// Returns the required fields that are not among `names`.
+    pub(super) fn missing(&self, names: &[String]) -> Vec<&String> {
+        self.required.iter().filter(|name| !names.contains(name)).collect()
+    }
+
+    /// Checks a JSON object against the schema. The fields in `exempt` may have any value.
+    pub(super) fn check(&self, object: &str, exempt: &[String]) -> Result<(), Violation> {
+        if self.schema.is_null() {
+            return Ok(());
+        }
+        // An object fails to parse only if a cell is nested too deeply. The application decides in that case.
+        json::parse(object).map_or(Ok(()), |value| {
+            Validator::new(&self.schema).check(&self.schema, &value, exempt, 0)
+        })
+    }
+}
+
+/// Returns a name in lower case, without the characters that separate words.
+fn spelling(name: &str) -> String {
+    name.to_lowercase().replace([' ', '_', '-'], "")
+}
+
+/// Maps each spelling to its name, or to `None` if several names share it.
+fn by_spelling<'n>(names: impl IntoIterator<Item = &'n String>) -> BTreeMap<String, Option<&'n String>> {
+    let mut map = BTreeMap::new();
+    for name in names {
+        map.entry(spelling(name))
+            .and_modify(|only| *only = None)
+            .or_insert(Some(name));
+    }
+    map
+}
+
+/// Calls `visit` for a schema and every subschema that it refers to or lists under `keywords`, passing the remaining
+/// visit budget.
+fn visit_subschemas(
+    root: &Value,
+    schema: &Value,
+    keywords: &[&str],
+    left: &mut usize,
+    depth: usize,
+    visit: &mut dyn FnMut(&Value, &mut usize),
+) {
+    if *left == 0 || depth > DEPTH_MAX {
+        return;
+    }
+    *left -= 1;
+    let parts = keywords
+        .iter()
+        .filter_map(|keyword| schema[keyword].as_array())
+        .flatten();
+    for part in resolve_ref(root, schema).into_iter().chain(parts) {
+        visit_subschemas(root, part, keywords, left, depth + 1, visit);
+    }
+    visit(schema, left);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn columns_match_fields_only_if_unique() {
+        let types = Types::of_schema(&json!({"properties": {"first_name": {}, "id": {}, "ab": {}, "a_b": {}}}));
+        let columns = ["First Name", "ID", "id", "AB", "Other", ""].map(str::to_owned);
+        assert_eq!(
+            types.field_names(&columns),
+            ["first_name", "ID", "id", "AB", "Other", ""]
+        );
+    }
+
+    #[test]
+    fn only_unconditional_fields_are_required() {
+        let types = Types::of_schema(&json!({
+            "allOf": [{"required": ["id"]}],
+            "anyOf": [{"required": ["mail"]}, {"required": ["phone"]}],
+        }));
+        assert_eq!(types.missing(&[]), ["id"]);
+    }
+}
