@@ -2,7 +2,8 @@
 //!
 //! [`Client`] submits commands over the binary client protocol. It opens a session, follows the leader, pipelines
 //! requests on one connection, retries with the same session and sequence number, and reports when an outcome is
-//! unknown. [`Admin`] provides all other operations over HTTP, using [`Http`].
+//! unknown. [`Admin`] provides all other operations over HTTP, using [`Http`]. With the feature `tls`,
+//! `Connector` creates both for a secured cluster.
 //!
 //! This crate depends on neither the state machine nor the node, so it sees the cluster as any external program does.
 //! It performs all I/O through an [`environment::Environment`].
@@ -13,6 +14,8 @@ mod addresses;
 mod admin;
 mod client;
 mod connect_timeouts;
+#[cfg(feature = "tls")]
+mod connector;
 mod counters;
 mod deprecated;
 mod driver;
@@ -28,6 +31,8 @@ pub mod wire;
 
 pub use admin::Admin;
 pub use client::{Client, Command, KeyedOutcome, Traced};
+#[cfg(feature = "tls")]
+pub use connector::Connector;
 pub use counters::{Counts, Recovery};
 pub use error::Error;
 pub use feeds::{ChangeWatch, Events, RowChanges, Watch};

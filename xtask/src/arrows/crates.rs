@@ -21,7 +21,7 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
     ),
     ("kafka", &["machine", "record-batch"]),
     ("credentials", &["environment", "json"]),
-    ("client", &["environment", "json", "record-batch"]),
+    ("client", &["credentials", "environment", "json", "record-batch"]),
     ("json", &[]),
     ("objects", &["environment"]),
     ("record-batch", &[]),

@@ -9,6 +9,7 @@ mod binary;
 mod clean_stop;
 mod collections;
 mod command_line;
+mod connector;
 mod consumers;
 mod continuous_backup;
 mod contract;
