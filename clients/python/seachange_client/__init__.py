@@ -1,0 +1,30 @@
+"""The Python client of Seachange. Start with `Client`."""
+
+from .client import Application, Client
+from .documents import Collection, Document, File, Write, Written
+from .errors import Failed, OutcomeUnknown, Refused, SeachangeError, Unavailable
+from .session import IdempotencyKey
+from .streams import Consumer, Event, Stream
+from .tables import Change, Row, Table
+
+__all__ = [
+    "Application",
+    "Change",
+    "Client",
+    "Collection",
+    "Consumer",
+    "Document",
+    "Event",
+    "Failed",
+    "File",
+    "IdempotencyKey",
+    "OutcomeUnknown",
+    "Refused",
+    "Row",
+    "SeachangeError",
+    "Stream",
+    "Table",
+    "Unavailable",
+    "Write",
+    "Written",
+]

@@ -1,0 +1,81 @@
+import type { Cluster } from "./cluster.js";
+import type { IdempotencyKey, Session } from "./session.js";
+import type { IndexScanOptions } from "./tables.js";
+import type { ReadOptions } from "./wire.js";
+export interface Document<T> {
+    id: string;
+    document: T;
+    version: number;
+    etag: string;
+    changedMs: number;
+    expiresAtMs?: number;
+    /** Set only for a file, whose bytes `Collection.getFile` returns. */
+    contentType?: string;
+}
+export interface StoredFile {
+    data: Uint8Array;
+    contentType: string;
+}
+/** The result of a write. `version` and `etag` are absent after a deletion. */
+export interface Written {
+    id: string;
+    created: boolean;
+    version?: number;
+    etag?: string;
+}
+export interface WriteOptions {
+    /** The ETag that the document must have, or `*` to require only that it exists. */
+    ifMatch?: string;
+    expiresAtMs?: number;
+}
+/** One write of `Collection.bulk`. */
+export interface Write extends WriteOptions {
+    how: "create" | "replace" | "merge" | "delete";
+    id?: string;
+    document?: unknown;
+}
+export interface DocumentScanOptions extends IndexScanOptions {
+    /** The index to search and sort by. Without it, the bounds apply to the id. */
+    index?: string;
+}
+/** Documents are written exactly once. */
+export declare class Collection<T = unknown> {
+    #private;
+    readonly name: string;
+    constructor(cluster: Cluster, session: Session, name: string);
+    /** Returns `undefined` if the document does not exist. Fails with `unknown_table` if the collection does not. */
+    get(id: string, options?: ReadOptions): Promise<Document<T> | undefined>;
+    /** Yields documents in the order of their ids, or of an index. */
+    scan(options?: DocumentScanOptions): AsyncGenerator<Document<T>, void>;
+    /** Yields the document and its retained versions, newest first. */
+    versions(id: string): AsyncGenerator<Document<T>, void>;
+    /** Stores a document that must not exist yet. Without `id`, the cluster generates one. */
+    create(document: T, options?: {
+        id?: string;
+        expiresAtMs?: number;
+    }): Promise<Written>;
+    put(id: string, document: T, options?: WriteOptions): Promise<Written>;
+    /** Applies a JSON merge patch (RFC 7396). */
+    merge(id: string, patch: unknown, options?: WriteOptions): Promise<Written>;
+    delete(id: string, options?: Pick<WriteOptions, "ifMatch">): Promise<void>;
+    /** Applies all writes, or none of them. */
+    bulk(writes: readonly Write[], { key }?: {
+        key?: IdempotencyKey;
+    }): Promise<Written[]>;
+    /** Stores a file. The cluster parses `text/plain` and JSON types as a JSON document instead. */
+    putFile(id: string, data: Uint8Array, options?: WriteOptions & {
+        contentType?: string;
+    }): Promise<Written>;
+    getFile(id: string): Promise<StoredFile | undefined>;
+    /** Replaces all rules, and returns the node's response. If `done` is false, the change continues. */
+    setRules(rules: object, options?: {
+        shortenExpiry?: boolean;
+    }): Promise<{
+        done: boolean;
+        change?: number;
+    }>;
+    /** Drops the collection. Its documents are deleted only with `permanently`. */
+    drop(options?: {
+        permanently?: boolean;
+    }): Promise<void>;
+}

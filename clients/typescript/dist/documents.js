@@ -1,0 +1,96 @@
+import { unless } from "./errors.js";
+import * as wire from "./wire.js";
+/** Documents are written exactly once. */
+export class Collection {
+    name;
+    #cluster;
+    #session;
+    constructor(cluster, session, name) {
+        this.name = name;
+        this.#cluster = cluster;
+        this.#session = session;
+    }
+    /** Returns `undefined` if the document does not exist. Fails with `unknown_table` if the collection does not. */
+    async get(id, options = {}) {
+        // Unlike the route for one document, a listing has all the metadata and accepts every id.
+        const first = await this.#documents([], { ...wire.onlyKey(id), ...wire.consistency(options) }, 1).next();
+        return first.done ? undefined : first.value;
+    }
+    /** Yields documents in the order of their ids, or of an index. */
+    scan(options = {}) {
+        const { index, prefix, reverse, limit } = options;
+        const bound = (value) => index === undefined && typeof value === "string" ? value : wire.indexBound(value);
+        const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
+        return this.#documents([], { by: index, equals, prefix, start, end, reverse, ...wire.consistency(options) }, limit);
+    }
+    /** Yields the document and its retained versions, newest first. */
+    versions(id) {
+        return this.#documents([id, "versions"], {});
+    }
+    /** Stores a document that must not exist yet. Without `id`, the cluster generates one. */
+    create(document, options = {}) {
+        return this.#write({ ...options, how: "create", document });
+    }
+    put(id, document, options = {}) {
+        return this.#write({ ...options, how: "replace", id, document });
+    }
+    /** Applies a JSON merge patch (RFC 7396). */
+    merge(id, patch, options = {}) {
+        return this.#write({ ...options, how: "merge", id, document: patch });
+    }
+    async delete(id, options = {}) {
+        await this.#write({ ...options, how: "delete", id });
+    }
+    /** Applies all writes, or none of them. */
+    async bulk(writes, { key } = {}) {
+        const encoded = writes.map(({ how, id, document, ifMatch, expiresAtMs }) => {
+            return { how, id, document, if_match: ifMatch === undefined ? undefined : [ifMatch], expires_at_ms: expiresAtMs };
+        });
+        return this.#session.write({ method: "POST", path: this.#path("bulk"), ...wire.jsonBody({ writes: encoded }) }, key);
+    }
+    /** Stores a file. The cluster parses `text/plain` and JSON types as a JSON document instead. */
+    async putFile(id, data, options = {}) {
+        const { contentType = "application/octet-stream", ifMatch, expiresAtMs } = options;
+        const path = this.#path("documents", id) + wire.query({ expires_at_ms: expiresAtMs });
+        const headers = { "content-type": contentType };
+        if (ifMatch !== undefined)
+            headers["if-match"] = ifMatch === "*" ? "*" : `"${ifMatch}"`;
+        if (Object.values(headers).some((value) => /[^ -~]/.test(value))) {
+            throw new TypeError("contentType and ifMatch must consist of printable ASCII characters");
+        }
+        return this.#session.write({ method: "PUT", path, headers, body: data });
+    }
+    async getFile(id) {
+        const request = { method: "GET", path: this.#path("documents", id), retry: "always" };
+        return unless("row_not_found", this.#cluster.call(request, readFile));
+    }
+    /** Replaces all rules, and returns the node's response. If `done` is false, the change continues. */
+    async setRules(rules, options = {}) {
+        const path = this.#path() + wire.query({ shorten_expiry: options.shortenExpiry });
+        return this.#cluster.json({ method: "PUT", path, retry: "never", ...wire.jsonBody(rules) });
+    }
+    /** Drops the collection. Its documents are deleted only with `permanently`. */
+    async drop(options = {}) {
+        const path = this.#path() + wire.query({ for_good: options.permanently });
+        await this.#cluster.json({ method: "DELETE", path, retry: "never" });
+    }
+    #path(...route) {
+        return wire.path("collections", this.name, ...route);
+    }
+    async #write(write) {
+        return (await this.bulk([write]))[0];
+    }
+    async *#documents(route, parameters, limit) {
+        const path = this.#path("documents", ...route);
+        for await (const record of this.#cluster.pages(path, parameters, "documents", limit)) {
+            const { id, document, version, etag, changed_ms: changedMs, expires_at_ms: expiresAtMs, value } = record;
+            yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
+        }
+    }
+}
+async function readFile(exchange) {
+    const data = await exchange.read();
+    if (exchange.header("seachange-index") === undefined)
+        throw exchange.failure("the response is not from a node");
+    return { data, contentType: exchange.header("content-type") ?? "application/octet-stream" };
+}

@@ -1,0 +1,12 @@
+import { type Cluster } from "./cluster.js";
+import { type Exchange } from "./transport.js";
+export interface Feed {
+    /** Returns the request that resumes after the records so far. */
+    path(): string;
+    /** Returns whether the end of a response is the end of the feed. */
+    mayEnd(): boolean;
+    opened?(exchange: Exchange): void;
+    signal?: AbortSignal;
+}
+/** Yields the records that arrive together. */
+export declare function readFeed<T>(cluster: Cluster, feed: Feed): AsyncGenerator<T[], void>;

@@ -1,0 +1,54 @@
+// Reads a streaming response, and reopens it on any node after an interruption.
+import { pause } from "./cluster.js";
+import { Unavailable } from "./errors.js";
+import { NoResponse } from "./transport.js";
+/** A node sends a heartbeat every 10 s. */
+const SILENCE_MS_MAX = 30_000;
+const LINES = "application/x-ndjson";
+/** Yields the records that arrive together. */
+export async function* readFeed(cluster, feed) {
+    let deadline = cluster.deadline();
+    for (let rounds = 0;; rounds++) {
+        const headers = { accept: LINES };
+        const request = { method: "GET", path: feed.path(), retry: "always", headers, signal: feed.signal };
+        const exchange = await cluster.call(request, accept, deadline);
+        let reason = `${exchange.address}: the response ended early`;
+        try {
+            feed.opened?.(exchange);
+            const decoder = new TextDecoder();
+            let rest = "";
+            for (let chunk; (chunk = await exchange.chunk(SILENCE_MS_MAX));) {
+                const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n");
+                rest = lines.pop() ?? "";
+                const records = lines.filter((line) => line.trim()).map((line) => exchange.parse(line));
+                if (records.length > 0)
+                    yield records;
+                if (lines.length > 0)
+                    rounds = 0;
+            }
+            if (!rest && feed.mayEnd())
+                return;
+        }
+        catch (error) {
+            if (!(error instanceof NoResponse))
+                throw error;
+            reason = error.message;
+        }
+        finally {
+            exchange.close();
+        }
+        cluster.avoid(exchange.address);
+        // The timeout limits one interruption. It continues to run while new responses break without any data.
+        if (rounds === 0)
+            deadline = cluster.deadline();
+        await pause(rounds, deadline);
+        if (performance.now() >= deadline)
+            throw new Unavailable("unavailable", reason);
+    }
+}
+function accept(exchange) {
+    if (exchange.header("content-type")?.startsWith(LINES))
+        return exchange;
+    exchange.close();
+    throw exchange.failure("the response is not a feed");
+}

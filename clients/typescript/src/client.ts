@@ -1,0 +1,136 @@
+// The entry point: a cluster's addresses and credentials, and the applications in it.
+import { parseAddresses } from "./addresses.js";
+import { Cluster } from "./cluster.js";
+import { Collection } from "./documents.js";
+import { Refused } from "./errors.js";
+import type { Integer } from "./json.js";
+import { type IdempotencyKey, Session } from "./session.js";
+import { Stream } from "./streams.js";
+import { Table } from "./tables.js";
+import { fetchTransport, type Transport } from "./transport.js";
+import * as wire from "./wire.js";
+import type { ReadOptions } from "./wire.js";
+
+export interface ClientOptions {
+  /** A token, or a function that is called for every request and returns the current one. */
+  token?: string | (() => string | Promise<string>);
+  /** CA certificates in PEM, which enable TLS and replace the default CAs. Node.js only. */
+  ca?: string | Uint8Array;
+  /** A client certificate in PEM. Node.js only. */
+  certificate?: string | Uint8Array;
+  /** The certificate's private key in PEM. Node.js only. */
+  key?: string | Uint8Array;
+  /** The time for which a request is retried. The default is 30,000. */
+  timeoutMs?: number;
+}
+
+export interface SendOptions {
+  /** The payload version. The default is 1. */
+  version?: number;
+  /** Lets another process repeat the command. By default, the client uses its own session. */
+  key?: IdempotencyKey;
+}
+
+/** A client of one cluster. It connects on first use. Share it, so that all commands use one session. */
+export class Client {
+  readonly #cluster: Cluster;
+  readonly #session: Session;
+
+  /** `at` lists nodes or proxies, each as HOST:PORT or as a URL. */
+  constructor(at: string | readonly string[] = "127.0.0.1:7070", options: ClientOptions = {}) {
+    const { token, ca, certificate, key, timeoutMs = 30_000 } = options;
+    if (!(timeoutMs > 0)) throw new TypeError("timeoutMs must be a positive number");
+    if ((certificate === undefined) !== (key === undefined)) {
+      throw new TypeError("a certificate requires its key: specify both certificate and key, or neither");
+    }
+    if (typeof token === "string") checked(token);
+    const addresses = parseAddresses(at, { tls: (ca ?? certificate) !== undefined, token: token !== undefined });
+    const current = async () =>
+      token === undefined ? undefined : checked(typeof token === "string" ? token : await token());
+    this.#cluster = new Cluster(addresses, this.transport(options), current, timeoutMs);
+    this.#session = new Session(this.#cluster);
+  }
+
+  app(name: string): Application {
+    return new Application(this.#cluster, this.#session, name);
+  }
+
+  /** Returns the stream APPLICATION.NAME. Events of a version after `eventVersion` are downcast to it. */
+  stream<T = unknown>(name: string, options: { eventVersion?: number } = {}): Stream<T> {
+    return new Stream({ cluster: this.#cluster, stream: name, eventVersion: options.eventVersion });
+  }
+
+  collection<T = unknown>(name: string): Collection<T> {
+    return new Collection(this.#cluster, this.#session, name);
+  }
+
+  /** Opens a session for idempotency keys that the caller manages. The client opens its own automatically. */
+  openSession(): Promise<Integer> {
+    return this.#session.open();
+  }
+
+  /** Returns the JSON response of any other route that reads, such as /v1/status. */
+  async get<T = unknown>(path: string): Promise<T> {
+    if (!path.startsWith("/")) throw new TypeError(`the path ${JSON.stringify(path)} must start with a slash`);
+    return this.#cluster.get(path);
+  }
+
+  /** Closes the idle connections. They do not keep a process alive. */
+  close(): void {
+    this.#cluster.close();
+  }
+
+  protected transport({ ca, certificate }: ClientOptions): Transport {
+    if ((ca ?? certificate) === undefined) return fetchTransport;
+    throw new TypeError("ca and certificate require Node.js: add the certificates to the platform's store instead");
+  }
+}
+
+export class Application {
+  readonly #cluster: Cluster;
+  readonly #session: Session;
+
+  constructor(
+    cluster: Cluster,
+    session: Session,
+    readonly name: string,
+  ) {
+    this.#cluster = cluster;
+    this.#session = session;
+  }
+
+  /**
+   * Applies a command exactly once, and returns its reply. A `Uint8Array` payload is sent unchanged. Throws `Refused`
+   * if the application refuses the command.
+   */
+  async send<T = unknown>(command: string, payload: unknown, { version = 1, key }: SendOptions = {}): Promise<T> {
+    const path = wire.path("apps", this.name, "commands", command) + wire.query({ version });
+    const body =
+      payload instanceof Uint8Array
+        ? { body: payload, headers: { "content-type": "application/octet-stream" } }
+        : wire.jsonBody(payload);
+    return replyOf(await this.#session.write({ method: "POST", path, ...body }, key), "reply") as T;
+  }
+
+  /** Returns the query's result. Throws `Refused` if the application refuses the query. */
+  async query<T = unknown>(query: string, payload?: unknown, options: ReadOptions = {}): Promise<T> {
+    const path = wire.path("apps", this.name, "queries", query) + wire.query(wire.consistency(options));
+    const body = payload === undefined ? {} : wire.jsonBody(payload);
+    return replyOf(await this.#cluster.json({ method: "POST", path, retry: "always", ...body }), "answer") as T;
+  }
+
+  table<T = unknown>(name: string): Table<T> {
+    return new Table(this.#cluster, this.name, name);
+  }
+}
+
+function replyOf(response: { outcome: string }, field: string): unknown {
+  if (response.outcome === "refused") throw new Refused(wire.content(response, field));
+  return wire.content(response, field);
+}
+
+function checked(token: string): string {
+  // Without this check, `fetch` would quote an invalid token in its own error.
+  if (/^[!-~]+$/.test(token.trim())) return token.trim();
+  throw new TypeError("invalid token: a token is a single word of printable ASCII characters");
+}

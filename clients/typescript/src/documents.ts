@@ -1,0 +1,175 @@
+// Collections of JSON documents and files.
+import type { Cluster } from "./cluster.js";
+import { unless } from "./errors.js";
+import type { IdempotencyKey, Session } from "./session.js";
+import type { IndexScanOptions } from "./tables.js";
+import type { Exchange } from "./transport.js";
+import * as wire from "./wire.js";
+import type { ReadOptions } from "./wire.js";
+
+export interface Document<T> {
+  id: string;
+  document: T;
+  version: number;
+  etag: string;
+  changedMs: number;
+  expiresAtMs?: number;
+  /** Set only for a file, whose bytes `Collection.getFile` returns. */
+  contentType?: string;
+}
+
+export interface StoredFile {
+  data: Uint8Array;
+  contentType: string;
+}
+
+/** The result of a write. `version` and `etag` are absent after a deletion. */
+export interface Written {
+  id: string;
+  created: boolean;
+  version?: number;
+  etag?: string;
+}
+
+export interface WriteOptions {
+  /** The ETag that the document must have, or `*` to require only that it exists. */
+  ifMatch?: string;
+  expiresAtMs?: number;
+}
+
+/** One write of `Collection.bulk`. */
+export interface Write extends WriteOptions {
+  how: "create" | "replace" | "merge" | "delete";
+  id?: string;
+  document?: unknown;
+}
+
+export interface DocumentScanOptions extends IndexScanOptions {
+  /** The index to search and sort by. Without it, the bounds apply to the id. */
+  index?: string;
+}
+
+interface DocumentRecord<T> extends Pick<Document<T>, "id" | "document" | "version" | "etag"> {
+  changed_ms: number;
+  expires_at_ms?: number;
+  value?: { media: string };
+}
+
+/** Documents are written exactly once. */
+export class Collection<T = unknown> {
+  readonly #cluster: Cluster;
+  readonly #session: Session;
+
+  constructor(
+    cluster: Cluster,
+    session: Session,
+    readonly name: string,
+  ) {
+    this.#cluster = cluster;
+    this.#session = session;
+  }
+
+  /** Returns `undefined` if the document does not exist. Fails with `unknown_table` if the collection does not. */
+  async get(id: string, options: ReadOptions = {}): Promise<Document<T> | undefined> {
+    // Unlike the route for one document, a listing has all the metadata and accepts every id.
+    const first = await this.#documents([], { ...wire.onlyKey(id), ...wire.consistency(options) }, 1).next();
+    return first.done ? undefined : first.value;
+  }
+
+  /** Yields documents in the order of their ids, or of an index. */
+  scan(options: DocumentScanOptions = {}): AsyncGenerator<Document<T>, void> {
+    const { index, prefix, reverse, limit } = options;
+    const bound = (value: unknown) =>
+      index === undefined && typeof value === "string" ? value : wire.indexBound(value);
+    const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
+    return this.#documents([], { by: index, equals, prefix, start, end, reverse, ...wire.consistency(options) }, limit);
+  }
+
+  /** Yields the document and its retained versions, newest first. */
+  versions(id: string): AsyncGenerator<Document<T>, void> {
+    return this.#documents([id, "versions"], {});
+  }
+
+  /** Stores a document that must not exist yet. Without `id`, the cluster generates one. */
+  create(document: T, options: { id?: string; expiresAtMs?: number } = {}): Promise<Written> {
+    return this.#write({ ...options, how: "create", document });
+  }
+
+  put(id: string, document: T, options: WriteOptions = {}): Promise<Written> {
+    return this.#write({ ...options, how: "replace", id, document });
+  }
+
+  /** Applies a JSON merge patch (RFC 7396). */
+  merge(id: string, patch: unknown, options: WriteOptions = {}): Promise<Written> {
+    return this.#write({ ...options, how: "merge", id, document: patch });
+  }
+
+  async delete(id: string, options: Pick<WriteOptions, "ifMatch"> = {}): Promise<void> {
+    await this.#write({ ...options, how: "delete", id });
+  }
+
+  /** Applies all writes, or none of them. */
+  async bulk(writes: readonly Write[], { key }: { key?: IdempotencyKey } = {}): Promise<Written[]> {
+    const encoded = writes.map(({ how, id, document, ifMatch, expiresAtMs }) => {
+      return { how, id, document, if_match: ifMatch === undefined ? undefined : [ifMatch], expires_at_ms: expiresAtMs };
+    });
+    return this.#session.write(
+      { method: "POST", path: this.#path("bulk"), ...wire.jsonBody({ writes: encoded }) },
+      key,
+    );
+  }
+
+  /** Stores a file. The cluster parses `text/plain` and JSON types as a JSON document instead. */
+  async putFile(id: string, data: Uint8Array, options: WriteOptions & { contentType?: string } = {}): Promise<Written> {
+    const { contentType = "application/octet-stream", ifMatch, expiresAtMs } = options;
+    const path = this.#path("documents", id) + wire.query({ expires_at_ms: expiresAtMs });
+    const headers: Record<string, string> = { "content-type": contentType };
+    if (ifMatch !== undefined) headers["if-match"] = ifMatch === "*" ? "*" : `"${ifMatch}"`;
+    if (Object.values(headers).some((value) => /[^ -~]/.test(value))) {
+      throw new TypeError("contentType and ifMatch must consist of printable ASCII characters");
+    }
+    return this.#session.write({ method: "PUT", path, headers, body: data });
+  }
+
+  async getFile(id: string): Promise<StoredFile | undefined> {
+    const request: wire.Request = { method: "GET", path: this.#path("documents", id), retry: "always" };
+    return unless("row_not_found", this.#cluster.call(request, readFile));
+  }
+
+  /** Replaces all rules, and returns the node's response. If `done` is false, the change continues. */
+  async setRules(
+    rules: object,
+    options: { shortenExpiry?: boolean } = {},
+  ): Promise<{ done: boolean; change?: number }> {
+    const path = this.#path() + wire.query({ shorten_expiry: options.shortenExpiry });
+    return this.#cluster.json({ method: "PUT", path, retry: "never", ...wire.jsonBody(rules) });
+  }
+
+  /** Drops the collection. Its documents are deleted only with `permanently`. */
+  async drop(options: { permanently?: boolean } = {}): Promise<void> {
+    const path = this.#path() + wire.query({ for_good: options.permanently });
+    await this.#cluster.json({ method: "DELETE", path, retry: "never" });
+  }
+
+  #path(...route: string[]): string {
+    return wire.path("collections", this.name, ...route);
+  }
+
+  async #write(write: Write): Promise<Written> {
+    return (await this.bulk([write]))[0] as Written;
+  }
+
+  async *#documents(route: string[], parameters: wire.Parameters, limit?: number): AsyncGenerator<Document<T>, void> {
+    const path = this.#path("documents", ...route);
+    for await (const record of this.#cluster.pages<DocumentRecord<T>>(path, parameters, "documents", limit)) {
+      const { id, document, version, etag, changed_ms: changedMs, expires_at_ms: expiresAtMs, value } = record;
+      yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
+    }
+  }
+}
+
+async function readFile(exchange: Exchange): Promise<StoredFile> {
+  const data = await exchange.read();
+  if (exchange.header("seachange-index") === undefined) throw exchange.failure("the response is not from a node");
+  return { data, contentType: exchange.header("content-type") ?? "application/octet-stream" };
+}
