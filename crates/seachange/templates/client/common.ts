@@ -2,7 +2,7 @@
 export class Refused extends Error {
   reply: unknown;
   constructor(reply: unknown) {
-    super(JSON.stringify(reply));
+    super(stringifyExact(reply));
     this.reply = reply;
   }
 }
@@ -16,6 +16,66 @@ export class Failed extends Error {
   }
 }
 
+/** A payload in which any number may be a `bigint`, so that integers beyond 2^53 are sent exactly. */
+export type WithBigInts<T> = T extends number ? number | bigint : T extends object ? { [K in keyof T]: WithBigInts<T[K]> } : T;
+
+/** Parses JSON, and returns an integer that a `number` cannot represent safely as a `bigint`. */
+function parseExact(text: string): any {
+  const parsed = JSON.parse(text);
+  if (!/\d{16}/.test(text)) return parsed;
+  const quote = (token: string) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token);
+  const restore = (rounded: any, quoted: any): any => {
+    if (typeof rounded === "number" && typeof quoted === "string") return BigInt(quoted);
+    if (typeof rounded !== "object" || rounded === null) return rounded;
+    for (const key of Object.keys(rounded)) rounded[key] = restore(rounded[key], quoted[key]);
+    return rounded;
+  };
+  return restore(parsed, JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, quote)));
+}
+
+/** Writes JSON, with each `bigint` as a number. */
+function stringifyExact(value: unknown): string {
+  const write = (marker: string) => JSON.stringify(value, (_, item) => (typeof item === "bigint" ? marker + item : item)) ?? "";
+  const plain = write("");
+  let marker = "bigint";
+  while (plain.includes(marker)) marker += Math.floor(Math.random() * 10) + "_";
+  return write(marker).replace(new RegExp(`"${marker}(-?\\d+)"`, "g"), "$1");
+}
+
+/** Returns the base URL of an address. A token leaves this machine only over TLS. */
+function baseOf(address: string, hasToken: boolean, hasCa: boolean): string {
+  const base = address.trim().replace(/\/+$/, "");
+  // In a browser, a path is relative to the page's origin.
+  if (base === "" || base.startsWith("/")) return base;
+  const needsTls = hasCa || (hasToken && !/^(\w+:\/\/)?(localhost|127(\.\d+){3}|\[::1\])(:\d+)?(\/|$)/i.test(base));
+  if (!base.includes("://")) return `${needsTls ? "https" : "http"}://${base}`;
+  if (needsTls && !/^https:/i.test(base)) throw new TypeError(`${base} does not use TLS, which the CA or the token requires: use https://`);
+  return base;
+}
+
+/** Sends one request. `fetch` accepts no CA certificate, so `ca` requires Node.js. */
+async function exchange(
+  url: string,
+  request: { method: string; headers: Record<string, string>; signal: AbortSignal },
+  body: string | undefined,
+  ca: string | undefined,
+): Promise<[number, string]> {
+  if (ca === undefined) {
+    const response = await fetch(url, { ...request, body });
+    return [response.status, await response.text()];
+  }
+  const name = "node:https";
+  const https = await import(/* webpackIgnore: true */ /* @vite-ignore */ name);
+  return new Promise((resolve, reject) => {
+    const read = (response: any) => {
+      let text = "";
+      response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
+      response.on("error", reject).on("end", () => resolve([response.statusCode, text]));
+    };
+    https.request(url, { ...request, ca }, read).on("error", reject).end(body);
+  });
+}
+
 /** Sends commands in a session: each is applied exactly once, even if it is retried. */
 class Connection {
   private bases: string[];
@@ -23,10 +83,20 @@ class Connection {
   private session?: Promise<number>;
   private sequence = 0;
   private used = 0;
+  // The underscore keeps these names apart from the methods of commands. A function hides the token from logging.
+  private _credentials: () => Record<string, string>;
+  private _ca?: string;
 
-  /** `at` lists the HTTP addresses of the nodes, such as `http://127.0.0.1:7070`. */
-  constructor(at: string | string[] = "http://127.0.0.1:7070", seconds = 30) {
-    this.bases = typeof at === "string" ? [at] : at;
+  /** `at` lists the nodes, each as HOST:PORT or as a URL. `ca` is a CA certificate in PEM, and enables TLS. */
+  constructor(at: string | string[] = "http://127.0.0.1:7070", seconds = 30, options: { token?: string; ca?: string } = {}) {
+    const token = options.token?.trim();
+    if (token !== undefined && !/^[!-~]+$/.test(token)) {
+      throw new TypeError("invalid token: a token is a single word of printable ASCII characters");
+    }
+    this._credentials = (): Record<string, string> => (token === undefined ? {} : { authorization: `Bearer ${token}` });
+    this._ca = options.ca;
+    const addresses = typeof at === "string" ? at.replace(/,\s*$/, "").split(",") : at;
+    this.bases = addresses.map((address) => baseOf(address, token !== undefined, options.ca !== undefined));
     this.milliseconds = seconds * 1000;
   }
 
@@ -62,9 +132,11 @@ class Connection {
   }
 
   protected async document(app: string, table: string, key: string): Promise<unknown> {
+    const rows = `/v1/apps/${app}/tables/${encodeURIComponent(table)}/rows`;
+    // A URL cannot have these keys as path segments.
+    if (/^\.{0,2}$/.test(key)) return (await this.ask("GET", `${rows}?start=${key}&end=${key}%00`)).rows[0]?.document;
     try {
-      const path = `/v1/apps/${app}/tables/${encodeURIComponent(table)}/rows/${encodeURIComponent(key)}`;
-      return (await this.ask("GET", path)).document;
+      return (await this.ask("GET", `${rows}/${encodeURIComponent(key)}`)).document;
     } catch (error) {
       if (error instanceof Failed && error.code === "row_not_found") return undefined;
       throw error;
@@ -73,25 +145,42 @@ class Connection {
 
   private async ask(method: string, path: string, payload?: unknown, headers: Record<string, string> = {}): Promise<any> {
     const until = Date.now() + this.milliseconds;
-    const body = payload === undefined ? undefined : JSON.stringify(payload);
+    const body = payload === undefined ? undefined : stringifyExact(payload);
+    headers = { "content-type": "application/json", ...this._credentials(), ...headers };
+    // A silent address must leave time for the others. The limit doubles after each timeout.
+    const count = this.bases.length;
+    let limit = count === 1 ? this.milliseconds : Math.min(2000, this.milliseconds / 2 ** Math.min(count, 7));
     for (;;) {
       let failed = new Failed("unavailable", "no address is known");
+      // Every request here is a read, opens a session or is in one, so a retry on any node is safe.
       for (const base of this.bases) {
-        let answer: Response;
+        const signal = AbortSignal.timeout(Math.ceil(Math.max(Math.min(limit, until - Date.now()), 50)));
+        let status: number;
         let text: string;
         try {
-          const signal = AbortSignal.timeout(this.milliseconds);
-          answer = await fetch(base + path, { method, body, signal, headers: { "content-type": "application/json", ...headers } });
-          text = await answer.text();
+          [status, text] = await exchange(base + path, { method, headers, signal }, body, this._ca);
         } catch (error) {
           failed = new Failed("unavailable", `${base}: ${error}`);
+          if (signal.aborted) limit *= 2;
           continue;
         }
-        if (answer.ok) return text ? JSON.parse(text) : undefined;
-        const problem = JSON.parse(text);
-        failed = new Failed(problem.type.split("/").pop(), problem.detail ?? "");
-        // Retrying on another node is safe, because the session deduplicates commands.
-        if (![502, 503, 504].includes(answer.status)) throw failed;
+        let answer: any;
+        try {
+          answer = parseExact(text);
+        } catch {
+          // A proxy's page.
+        }
+        if (status < 300 && answer) {
+          this.bases = [base, ...this.bases.filter((other) => other !== base)];
+          return answer;
+        }
+        if (typeof answer?.code === "string") {
+          failed = new Failed(answer.code, answer.detail ?? "");
+          if (![502, 503, 504].includes(status)) throw failed;
+        } else {
+          failed = new Failed("unavailable", `${base}: status ${status} is not from a node`);
+          if (status >= 300 && status < 500 && status !== 408 && status !== 429) throw failed;
+        }
       }
       if (Date.now() > until) throw failed;
       await new Promise((resume) => setTimeout(resume, 100));
