@@ -1,11 +1,15 @@
 //! `seachange app client`: generates a typed client from an application's manifest.
 
+mod library;
 mod model;
 mod python;
+mod records;
 mod rust;
+mod schemas;
 mod syntax;
 mod typescript;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -17,6 +21,7 @@ use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use model::Model;
+use schemas::Schemas;
 
 /// Flags of `app client`.
 #[derive(Debug, clap::Args)]
@@ -25,8 +30,10 @@ use model::Model;
 Examples:
   seachange app client ledger --lang python > ledger.py
   seachange app client ./ledger --lang typescript --out ledger.ts
+  seachange app client ./ledger --lang python --library ./seachange-client --out ledger.py
 
-A payload is typed if the manifest has a JSON Schema for it.")]
+A payload is typed if the manifest has a JSON Schema for it. Without --library, a Python or TypeScript client is one
+self-contained file with commands, queries and reads of single rows.")]
 pub struct Arguments {
     /// Name of an application in the cluster, or a directory with its manifest (needs no cluster)
     pub app: String,
@@ -36,6 +43,12 @@ pub struct Arguments {
     /// Write to this file instead of standard output
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
+    /// Write the installable Python or TypeScript library to this directory, and generate a client that uses it, with scans, watches and streams
+    #[arg(long, value_name = "DIRECTORY")]
+    pub library: Option<PathBuf>,
+    /// JSON Schemas of replies, queries, rows and events [default: client-schemas.json next to the manifest]
+    #[arg(long, value_name = "FILE", requires = "library")]
+    pub schemas: Option<PathBuf>,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -43,9 +56,9 @@ pub struct Arguments {
 /// The languages in which a client can be generated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Language {
-    /// Python 3.8 or later, with no dependencies
+    /// Python 3.8 or later (3.11 with --library), with no dependencies
     Python,
-    /// TypeScript for browsers and Node.js 18 or later, with no dependencies
+    /// TypeScript for browsers and Node.js 18 or later (20 with --library), with no dependencies
     Typescript,
     /// Rust, using the seachange-client crate
     Rust,
@@ -57,36 +70,68 @@ impl Arguments {
     /// # Errors
     /// Fails if the application or directory does not exist, or if the file cannot be written.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let manifest = self.manifest(&environment).await?;
-        let text = write(&manifest, self.lang)?;
+        let text = match &self.library {
+            Some(directory) => self.write_with_library(directory, &environment).await?,
+            None => {
+                let (manifest, internal) = self.manifest(&environment).await?;
+                write(&without_internal_commands(manifest, &internal), self.lang)?
+            }
+        };
         match &self.out {
             Some(path) => std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display())),
             None => output::line(text.trim_end()),
         }
     }
 
-    async fn manifest(&self, environment: &Environment) -> anyhow::Result<Manifest> {
+    /// Writes the library, and returns the source code of the client that uses it.
+    async fn write_with_library(&self, directory: &Path, environment: &Environment) -> anyhow::Result<String> {
+        let library = match self.lang {
+            Language::Python => library::PYTHON,
+            Language::Typescript => library::TYPESCRIPT,
+            Language::Rust => {
+                let what = "--library does not support Rust: a Rust client always uses the crate seachange-client";
+                return Err(CliError::usage(what, "Omit --library.").into());
+            }
+        };
+        let (manifest, internal) = self.manifest(environment).await?;
+        let default = self.directory().map(|directory| directory.join(schemas::DEFAULT_FILE));
+        let schemas = match self.schemas.clone().or(default.filter(|path| path.exists())) {
+            Some(path) => Schemas::read(&path, &manifest)?,
+            None => Schemas::default(),
+        };
+        let model = Model::for_library(&without_internal_commands(manifest, &internal), &schemas)?;
+        library.write_to(directory)?;
+        Ok((library.generate)(&model))
+    }
+
+    /// Returns the application's directory, unless the argument names an application in the cluster.
+    fn directory(&self) -> Option<&Path> {
         let directory = Path::new(&self.app);
-        if self.app.contains(['/', '.']) || directory.join("manifest.toml").exists() {
+        (self.app.contains(['/', '.']) || directory.join("manifest.toml").exists()).then_some(directory)
+    }
+
+    /// Returns the manifest and the names of its internal commands.
+    async fn manifest(&self, environment: &Environment) -> anyhow::Result<(Manifest, BTreeSet<String>)> {
+        if let Some(directory) = self.directory() {
             let package = Package::read(directory, true)?;
-            return Ok(without_internal_commands(package.manifest, &package.internal_commands));
+            return Ok((package.manifest, package.internal_commands));
         }
         let admin = self.cluster.admin(environment)?;
         let app = admin.app(&self.app).await?;
         let inactive = || CliError::failed(format!("{} has no active version", self.app), "");
         let manifest = super::active_version(&app).ok_or_else(inactive)?.manifest.clone();
         let internal = super::timers::internal_commands(&admin, &self.app, manifest.version).await?;
-        Ok(without_internal_commands(manifest, &internal))
+        Ok((manifest, internal))
     }
 }
 
 /// Removes the commands that clients cannot send.
-fn without_internal_commands(mut manifest: Manifest, internal: &std::collections::BTreeSet<String>) -> Manifest {
+fn without_internal_commands(mut manifest: Manifest, internal: &BTreeSet<String>) -> Manifest {
     manifest.commands.retain(|command| !internal.contains(&command.name));
     manifest
 }
 
-/// Returns the client's source code.
+/// Returns the source code of a single-file client.
 fn write(manifest: &Manifest, language: Language) -> Result<String, CliError> {
     let model = Model::of(manifest)?;
     Ok(match language {

@@ -89,9 +89,9 @@ fn member(field: &Field, name: &str) -> String {
 
 fn type_name(value: &Type) -> String {
     match value {
-        Type::Any => "serde_json::Value".to_owned(),
+        Type::Any | Type::Union(_) => "serde_json::Value".to_owned(),
         Type::Boolean => "bool".to_owned(),
-        Type::Integer => "i64".to_owned(),
+        Type::Integer | Type::SafeInteger => "i64".to_owned(),
         Type::Number => "f64".to_owned(),
         Type::Text | Type::Choice(_) => "String".to_owned(),
         Type::List(item) => format!("Vec<{}>", type_name(item)),
