@@ -37,7 +37,7 @@ const WAITING: [Step; 7] = [
     ("examples", doc_examples::run),
     ("alerts", alerts::run),
     ("dependencies", dependencies::run),
-    ("clients", clients::run),
+    ("clients", |root| clients::run(root, &[])),
     ("kafka", |root| kafka::run(root, &[])),
 ];
 

@@ -1,19 +1,104 @@
-//! Checks that a client generated from the OpenAPI description builds and works.
+//! Checks the Python and TypeScript clients, and a client that is generated from the OpenAPI description.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use crate::peers::run_checked;
 use crate::prerequisites::skip;
+use crate::{python, repository};
 
 /// The directory for the generator and its output.
 const WORK_DIR: &str = "target/clients";
 const REQUIREMENTS: &str = "testing/clients/requirements.txt";
+const TYPESCRIPT: &str = "clients/typescript";
+/// The TypeScript library uses the console's compiler, linters and test runner.
+const NODE_TOOLS: &str = "console/node_modules/.bin";
+
+/// Runs all checks. With `--build`, it only compiles the TypeScript library into its committed `dist` directory.
+pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
+    match arguments {
+        [] => {}
+        [flag] if flag == "--build" => {
+            install_node_tools(root)?;
+            return compile_typescript(root, &root.join(TYPESCRIPT).join("dist"));
+        }
+        _ => anyhow::bail!("usage: cargo xtask clients [--build]"),
+    }
+    test_openapi_client(root)?;
+    let mypy = match install_node_tools(root).and_then(|()| python::install_tools(root)) {
+        Ok(packages) => packages,
+        Err(reason) => return skip("client libraries", format!("cannot install the tools: {reason:#}")),
+    };
+    let packages = std::env::join_paths([mypy, root.join(WORK_DIR).join("python")])?;
+    let mut tests = Command::new("python3");
+    tests.current_dir(root.join("testing/clients"));
+    tests.env("SEACHANGE", root.join("target/debug/seachange"));
+    tests.env("PYTHONPATH", packages).env("PYTHONDONTWRITEBYTECODE", "1");
+    tests.env("MYPY_CACHE_DIR", root.join(python::WORK_DIR).join("cache"));
+    tests.args(["-m", "unittest", "test_clients"]);
+    // The tests mostly wait, so the linters run meanwhile.
+    let mut tests = tests.spawn().context("cannot run python3")?;
+    let linted = check_typescript(root);
+    let status = tests.wait()?;
+    ensure!(status.success(), "the tests of the clients failed ({status})");
+    linted
+}
+
+fn install_node_tools(root: &Path) -> anyhow::Result<()> {
+    if root.join(NODE_TOOLS).exists() {
+        return Ok(());
+    }
+    let mut npm = Command::new("npm");
+    npm.args(["ci", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts"]);
+    run_checked(npm.current_dir(root.join("console")), "npm ci")
+}
+
+fn node_tool(root: &Path, name: &str) -> Command {
+    let mut tool = Command::new(root.join(NODE_TOOLS).join(name));
+    tool.current_dir(root);
+    tool
+}
+
+/// Checks the library's types, and replaces the directory `output` with the result.
+fn compile_typescript(root: &Path, output: &Path) -> anyhow::Result<()> {
+    if output.exists() {
+        std::fs::remove_dir_all(output)?;
+    }
+    let mut tsc = node_tool(root, "tsc");
+    run_checked(tsc.args(["--project", TYPESCRIPT, "--outDir"]).arg(output), "tsc")
+}
+
+/// Lints the library and its tests, and compares the committed build with a fresh one.
+fn check_typescript(root: &Path) -> anyhow::Result<()> {
+    let fresh = root.join(WORK_DIR).join("dist");
+    compile_typescript(root, &fresh)?;
+    let contents = |directory: &Path| -> anyhow::Result<Vec<(String, String)>> {
+        let files = repository::files(directory)?.into_iter();
+        files
+            .map(|file| Ok((repository::read(directory, &file)?, file)))
+            .collect()
+    };
+    ensure!(
+        contents(&fresh)? == contents(&root.join(TYPESCRIPT).join("dist"))?,
+        "{TYPESCRIPT}/dist does not match its sources: run `cargo xtask clients --build`"
+    );
+    let sources = [format!("{TYPESCRIPT}/src"), "testing/clients/typescript".to_owned()];
+    let mut eslint = node_tool(root, "eslint");
+    eslint.args([
+        "--max-warnings",
+        "0",
+        "--config",
+        &format!("{TYPESCRIPT}/eslint.config.js"),
+    ]);
+    run_checked(eslint.args(&sources), "ESLint")?;
+    run_checked(node_tool(root, "prettier").arg("--check").args(&sources), "Prettier")
+}
 
 /// Generates a client, and uses it to send commands and read a stream. Reports a skip if the generator cannot be
 /// installed.
-pub fn run(root: &Path) -> anyhow::Result<()> {
+fn test_openapi_client(root: &Path) -> anyhow::Result<()> {
     let work_dir = root.join(WORK_DIR);
     let python = work_dir.join("python");
     if let Err(reason) = pip_install(&root.join(REQUIREMENTS), &work_dir, &python) {

@@ -1,7 +1,7 @@
 //! Lints the Python files with Ruff, and checks the types of those that are not tests with mypy.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::clients::pip_install;
@@ -9,6 +9,7 @@ use crate::peers::run_checked;
 use crate::prerequisites::skip;
 use crate::repository;
 
+pub const WORK_DIR: &str = "target/python-checks";
 const REQUIREMENTS: &str = "testing/python-checks.txt";
 
 /// The files of release 0.2.0, which predate these checks. Do not add to this list.
@@ -28,11 +29,11 @@ const EXEMPT: [&str; 11] = [
 
 /// Runs both checks. Reports a skip if the tools cannot be installed.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let work_dir = root.join("target/python-checks");
-    let packages = work_dir.join("python");
-    if let Err(reason) = pip_install(&root.join(REQUIREMENTS), &work_dir, &packages) {
-        return skip("python", format!("pip cannot install Ruff and mypy: {reason:#}"));
-    }
+    let work_dir = root.join(WORK_DIR);
+    let packages = match install_tools(root) {
+        Ok(packages) => packages,
+        Err(reason) => return skip("python", format!("pip cannot install Ruff and mypy: {reason:#}")),
+    };
     let files = repository::files(root)?;
     let files = checked(&files);
     let mut ruff = Command::new(packages.join("bin/ruff"));
@@ -45,6 +46,14 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
         run_checked(mypy.arg(work_dir.join("cache")).args(sources), "mypy")?;
     }
     Ok(())
+}
+
+/// Installs Ruff and mypy unless they are installed, and returns their directory.
+pub fn install_tools(root: &Path) -> anyhow::Result<PathBuf> {
+    let work_dir = root.join(WORK_DIR);
+    let packages = work_dir.join("python");
+    pip_install(&root.join(REQUIREMENTS), &work_dir, &packages)?;
+    Ok(packages)
 }
 
 fn checked(files: &[String]) -> Vec<&str> {
