@@ -268,7 +268,7 @@ async fn invalid_rows_are_reported_and_not_sent() {
     ];
     assert_eq!(
         counts.map(|name| first.summary[name].as_u64().unwrap()),
-        [1, 1, 2, 6, 2, 2, 2]
+        [3, 1, 2, 6, 2, 2, 2]
     );
     assert_eq!(first.output.code, 1);
     assert_mentions(&first.output.err, &["1.200", "--decimal-mark", "n/a", "--lines 7-8"]);

@@ -22,6 +22,8 @@ pub(super) struct Layout {
     pub(super) line: u64,
     /// The lines on which the rows above the header start.
     pub(super) skipped: Vec<(u64, Skipped)>,
+    /// Another line that could be the header, if the choice is uncertain.
+    pub(super) alternative_line: Option<u64>,
 }
 
 /// A row near the start of the file, split by the delimiter that it would have as the header.
@@ -42,6 +44,11 @@ impl Row {
 
     fn starts_with(&self, characters: &[char]) -> bool {
         self.cells.first().is_some_and(|cell| cell.starts_with(characters))
+    }
+
+    /// Returns whether the row is neither empty nor a comment.
+    fn has_content(&self) -> bool {
+        self.width() > 0 && !self.starts_with(&['#'])
     }
 
     fn has_number(&self) -> bool {
@@ -97,10 +104,14 @@ pub(super) fn find(
         skipped.push((1, Skipped::AboveHeader));
     }
     let mut header = head.search_by_schema(&options.types)?;
-    if header.is_none() {
-        header = head.search_by_width()?;
+    let mut alternative = None;
+    let is_table = is_table || delimiter.is_some();
+    if header.is_none()
+        && let Some(candidate) = head.search_by_width()?
+    {
+        (header, alternative) = head.choose(candidate, is_table)?;
     }
-    if header.is_none() && (is_table || delimiter.is_some()) {
+    if header.is_none() && is_table {
         header = head.next_filled(0)?;
     }
     let Some(header) = header else {
@@ -116,6 +127,7 @@ pub(super) fn find(
         offset: row.offset,
         line: row.line,
         skipped,
+        alternative_line: alternative.map(|at| head.rows[at].line),
     }))
 }
 
@@ -145,6 +157,7 @@ impl Head<'_> {
             offset: row.offset,
             line: row.line,
             skipped,
+            alternative_line: None,
         })
     }
 
@@ -183,6 +196,49 @@ impl Head<'_> {
             return Ok(is_header.then_some(at));
         }
         Ok(None)
+    }
+
+    /// Chooses between the first row and `candidate`, the first row that does not look like a title. Returns the
+    /// header, and the other row if the choice is uncertain. The first row is preferred, because it skips no data.
+    fn choose(&mut self, candidate: usize, is_table: bool) -> Result<(Option<usize>, Option<usize>), Unreadable> {
+        let Some(first) = self.next_filled(0)?.filter(|first| *first < candidate) else {
+            return Ok((Some(candidate), None));
+        };
+        let has_titles = self.has_titles_above(candidate)?;
+        if !is_table {
+            return Ok((has_titles.then_some(candidate), None));
+        }
+        let (row, types) = (&self.rows[first], &self.options.types);
+        let has_data = (first + 1..=candidate).any(|at| self.is_data(at, row));
+        let is_like_header = row.width() > 1
+            || row.dialect.delimiter != self.rows[candidate].dialect.delimiter
+            || types.field_names(&row.cells).iter().any(|name| types.has_field(name));
+        Ok(if has_titles && !(has_data && is_like_header) {
+            (Some(candidate), has_data.then_some(first))
+        } else {
+            (Some(first), (row.width() == 1).then_some(candidate))
+        })
+    }
+
+    /// Returns whether there is good evidence that the rows above `header` are not data: a `sep=` line, an empty row
+    /// below them, or that all are comments, except at most one row with one cell.
+    fn has_titles_above(&mut self, header: usize) -> Result<bool, Unreadable> {
+        let data = self.next_filled(header + 1)?.unwrap_or(header + 1);
+        let titles: Vec<usize> = (0..header).filter(|at| self.rows[*at].has_content()).collect();
+        let Some(&last) = titles.last() else {
+            return Ok(true);
+        };
+        // Empty rows are no evidence if the table has them too, as it does with the line ending `\r\r\n`.
+        let is_set_apart = header - last > data - header;
+        Ok(self.delimiter.is_some() || is_set_apart || titles.len() == 1 && self.rows[last].width() == 1)
+    }
+
+    /// Returns whether a row has as many cells as `header` when it is split with the delimiter of `header`.
+    fn is_data(&self, at: usize, header: &Row) -> bool {
+        let end = self.rows.get(at + 1).map_or(self.offset, |next| next.offset);
+        let row = &self.rows[at];
+        let split = Rows::new(&self.bytes[row.offset..end], header.dialect, 0).next_row();
+        row.has_content() && matches!(split, Ok(Some((_, cells))) if cells.len() == header.cells.len())
     }
 
     /// Returns whether a row has only one cell, or is narrower than the table and set apart from it by `#` or by an
@@ -291,7 +347,7 @@ fn is_padded(header: &[u8], delimiter: u8) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::super::tests::read_as;
+    use super::super::tests::{read_as, warnings};
     use super::*;
 
     /// Asserts the detected format, and the lines that have payloads.
@@ -379,6 +435,47 @@ mod tests {
         check("id,\na,1\nb,2\n", &options, "CSV with the columns id", &[2, 3]);
         check("#,id\n\nx,a\ny,b\n", &options, "CSV with the columns #, id", &[3, 4]);
         check(",id\n\nx,a\n\ny,b\n", &options, "CSV with the columns id", &[3, 5]);
+    }
+
+    #[test]
+    fn delimiters_in_cells_do_not_move_the_header() {
+        let (mut options, tags) = (ReadOptions::default(), "CSV with the columns id, tags");
+        check("id,tags\n\na,x;y;z\nb,u;v;w\n", &options, tags, &[3, 4]);
+        check("id,tags\r\r\na,x;y;z\r\r\nb,u;v;w\r\r\n", &options, tags, &[3, 5]);
+        check(
+            "#,n\na,x;y;z\nb,u;v;w\n",
+            &options,
+            "CSV with the columns #, n",
+            &[2, 3],
+        );
+        check("id,\na;b;c,\nd;e;f,\n", &options, "CSV with the columns id", &[2, 3]);
+        options.format = Some(Format::Csv);
+        check("id\na;b\nc;d\n", &options, "CSV with the columns id", &[2, 3]);
+    }
+
+    #[test]
+    fn sparse_rows_are_not_titles() {
+        let (mut options, id) = (ReadOptions::default(), "CSV with the columns id");
+        let text = "id,\na,\nb,\nc,x\nd,y\n";
+        check(text, &options, id, &[2, 3, 4, 5]);
+        check(&text.replace('\n', "\r\r\n"), &options, id, &[3, 5, 7, 9]);
+        check("Report,\nMay,\n,\nid,n\na,1\n", &options, &below(4), &[5]);
+        options.types = Types::of_schema(&json!({"properties": {"id": {}, "n": {}}}));
+        check("id,\nc,x\nd,y\n", &options, id, &[2, 3]);
+    }
+
+    #[test]
+    fn uncertain_header_causes_a_warning() {
+        let warns = |text| {
+            warnings(text, &ReadOptions::default())
+                .concat()
+                .contains("--header-line")
+        };
+        check("Report,\nid,n\na,1\n", &ReadOptions::default(), &below(2), &[3]);
+        assert!(warns("Report,\nid,n\na,1\n"));
+        assert!(warns("Report,\nMay,\nid,n\na,1\n"));
+        assert!(!warns("Report, May\n\nid,n,m\na,1,2\n"));
+        assert!(!warns("id,tags\n\na,x;y;z\nb,u;v;w\n"));
     }
 
     #[test]

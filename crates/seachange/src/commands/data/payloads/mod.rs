@@ -130,6 +130,8 @@ pub struct ReadOptions {
     pub accepts_ambiguous_numbers: bool,
     /// Whether a first line without a delimiter is more likely a table's title than a payload.
     pub is_table_likely: bool,
+    /// Whether the file's name suggests CSV or TSV. It causes a warning if the file is read as lines.
+    pub has_table_name: bool,
     /// If set, the lines of an NDJSON file are returned unmodified, and may have this many bytes.
     pub verbatim_bytes_max: Option<usize>,
 }
@@ -144,6 +146,8 @@ pub struct Payloads {
     may_be_array: bool,
     /// Whether the file was detected as lines of text, although the schema requires objects.
     is_unexpected_text: bool,
+    /// Whether the file was detected as lines, although its name suggests a table.
+    may_be_table: bool,
     /// Number of payloads returned so far.
     count: u64,
 }
@@ -213,6 +217,7 @@ impl Payloads {
             reading,
             may_be_array: may_be_array && format == Format::Ndjson && !expected.types.allows_array(),
             is_unexpected_text: is_detected && format == Format::Lines && expected.types.requires_object(),
+            may_be_table: is_text && expected.has_table_name,
             count: 0,
         })
     }
@@ -262,10 +267,14 @@ impl Payloads {
                      command, add --format json. If the command takes the whole array, add --format ndjson";
         let text = "the command takes JSON objects, but the file is read as lines of text, because it starts with \
                     neither JSON nor a header. Remove the lines before the data, or specify --format";
+        let table = "the file is named like a table, but each line is read as one payload, because the first line is \
+                     not a header with a delimiter. To read it as a table, specify --header-line. If each line is a \
+                     payload, add --format lines";
         match &self.reading {
             Reading::Table(table) => table.warnings(),
             Reading::Lines(_) if self.may_be_array && self.count == 1 => vec![array.to_owned()],
             Reading::Lines(_) if self.is_unexpected_text => vec![text.to_owned()],
+            Reading::Lines(_) if self.may_be_table => vec![table.to_owned()],
             Reading::Lines(_) | Reading::Values(_) => Vec::new(),
         }
     }
@@ -383,6 +392,20 @@ mod tests {
             ..unknown
         };
         assert_eq!(warnings(array, &ndjson), [""; 0]);
+    }
+
+    #[test]
+    fn file_name_does_not_change_the_format() {
+        let mut options = ReadOptions {
+            has_table_name: true,
+            ..ReadOptions::default()
+        };
+        let text = "ada\nlovelace,ada\nbabbage,charles\n";
+        let payloads = read_as(text.as_bytes(), &options).unwrap().1;
+        assert_eq!(payloads, ["1 ada", "2 lovelace,ada", "3 babbage,charles"]);
+        assert!(warnings(text, &options).concat().contains("--header-line"));
+        options.format = Some(Format::Lines);
+        assert_eq!(warnings(text, &options), [""; 0]);
     }
 
     #[test]

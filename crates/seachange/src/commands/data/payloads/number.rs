@@ -164,7 +164,8 @@ pub(super) fn as_integer(number: &str) -> Result<String, UncertainNumber> {
     if point > digits.len().max(SHOWN_DIGITS_MAX) {
         return Err(UncertainNumber::Rounded);
     }
-    let digits = format!("{digits:0<point$}");
+    let zeros = "0".repeat(point.saturating_sub(digits.len()));
+    let digits = digits + &zeros;
     let (whole, fraction) = digits.split_at(point);
     if without_leading_zeros(fraction) == "0" {
         Ok(format!("{sign}{}", without_leading_zeros(whole)))
@@ -219,6 +220,12 @@ mod tests {
         let read =
             ["1.200", "0,5", "007", "+49", "555 123"].map(|cell| Notation { mark, delimiter }.read_untyped(cell));
         assert_eq!(read.map(shown), ["1200", "0.5", "text", "text", "text"]);
+    }
+
+    #[test]
+    fn very_long_integer_is_expanded() {
+        let number = format!("0.{}1e70001", "0".repeat(70_000));
+        assert_eq!(as_integer(&number).unwrap(), "1");
     }
 
     #[test]

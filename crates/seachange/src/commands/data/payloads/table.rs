@@ -45,6 +45,7 @@ struct Column {
 /// Signs that the file was misread, with at most one example of each.
 #[derive(Default)]
 struct Warnings {
+    uncertain_header: Option<String>,
     dropped_cell: Option<String>,
     ambiguous_number: Option<String>,
     totals: Option<String>,
@@ -75,6 +76,12 @@ impl Table {
             }
         };
         let columns = titles.into_iter().zip(fields).map(column).collect();
+        let uncertain_header = layout.alternative_line.map(|other| {
+            let line = layout.line;
+            format!(
+                "line {line} is read as the header, but it could also be line {other}. Specify it with --header-line"
+            )
+        });
         Ok(Table {
             rows,
             preamble: layout.skipped.into(),
@@ -86,7 +93,10 @@ impl Table {
                 delimiter: layout.dialect.delimiter,
             },
             accepts_ambiguous_numbers: expected.accepts_ambiguous_numbers,
-            warnings: Warnings::default(),
+            warnings: Warnings {
+                uncertain_header,
+                ..Warnings::default()
+            },
         })
     }
 
@@ -98,7 +108,12 @@ impl Table {
 
     pub(super) fn warnings(&self) -> Vec<String> {
         let warnings = &self.warnings;
-        let all = [&warnings.dropped_cell, &warnings.ambiguous_number, &warnings.totals];
+        let all = [
+            &warnings.uncertain_header,
+            &warnings.dropped_cell,
+            &warnings.ambiguous_number,
+            &warnings.totals,
+        ];
         all.into_iter().flatten().cloned().collect()
     }
 

@@ -49,8 +49,7 @@ enum End {
 enum Event {
     Interrupted,
     Completed(Line),
-    /// The next batch, or `None` at the end of the file.
-    Read(Option<Batch>),
+    Read(Batch),
 }
 
 struct Run<'a> {
@@ -106,7 +105,7 @@ async fn begin(
         types: types(arguments, environment).await?,
         header_line: arguments.header_line,
         decimal_mark: arguments.decimal_mark,
-        is_table_likely: has_table_extension(path),
+        has_table_name: has_table_extension(path),
         ..ReadOptions::default()
     };
     let reading = reading::begin(file, bytes_total, expected, selection, environment).await;
@@ -200,7 +199,7 @@ impl Run<'_> {
             }
             let read = async {
                 if wants_lines {
-                    reading.batches.recv().await
+                    reading.next_batch().await
                 } else {
                     futures::future::pending().await
                 }
@@ -214,19 +213,19 @@ impl Run<'_> {
                 Event::Interrupted if self.end.is_some() => break,
                 Event::Interrupted => self.interrupted(in_flight.len()),
                 Event::Completed(line) => self.handle_result(line),
-                Event::Read(None) => self.is_read = true,
-                Event::Read(Some(Batch::Warnings(warnings))) => {
+                Event::Read(Batch::Warnings(warnings)) => {
                     self.report.summary.warnings = warnings;
                     self.is_read = true;
                 }
-                Event::Read(Some(Batch::Payloads(payloads))) => self.dispatch.offer(payloads),
-                Event::Read(Some(Batch::Unreadable(unreadable))) => self.stop(End::Unreadable(unreadable)),
+                Event::Read(Batch::Payloads(payloads)) => self.dispatch.offer(payloads),
+                Event::Read(Batch::Unreadable(unreadable)) => self.stop(End::Unreadable(unreadable)),
             }
             let bytes = reading.bytes.load(Ordering::Relaxed);
             progress.show(bytes, || {
                 self.report.summary.progress(environment.clock.now() - started)
             });
         }
+        self.report.summary.unknown += in_flight.len() as u64;
         self.dispatch.abandon();
         progress.clear();
     }

@@ -32,13 +32,25 @@ pub(super) enum Batch {
 
 /// A file that is being read.
 pub(super) struct Reading {
-    /// Closed at the end of the file.
-    pub(super) batches: mpsc::Receiver<Batch>,
+    batches: mpsc::Receiver<Batch>,
     /// The detected format of the file.
     pub(super) format: String,
     /// Size of the file, if known. `bytes` counts the bytes read so far.
     pub(super) bytes_total: Option<u64>,
     pub(super) bytes: Arc<AtomicU64>,
+}
+
+impl Reading {
+    /// Returns the next message. Must not be called after `Batch::Warnings` or `Batch::Unreadable`, one of which ends
+    /// every file. If the channel closes without either, the thread has died, and lines may be missing.
+    pub(super) async fn next_batch(&mut self) -> Batch {
+        let batch = self.batches.recv().await;
+        batch.unwrap_or_else(|| Batch::Unreadable(reader_exited()))
+    }
+}
+
+fn reader_exited() -> Unreadable {
+    Unreadable::new("the reader thread exited unexpectedly", "")
 }
 
 /// A reader that counts the bytes read.
@@ -101,8 +113,7 @@ pub(super) async fn begin(
             }
         }
     });
-    let exited = |_| Unreadable::new("the reader thread exited unexpectedly", "");
-    let format = was_opened.await.map_err(exited)??;
+    let format = was_opened.await.map_err(|_| reader_exited())??;
     Ok(Reading {
         batches: receiver,
         format,
@@ -155,5 +166,26 @@ async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, t
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn dead_reader_is_not_end_of_file() {
+        let (sender, batches) = mpsc::channel(BATCHES_WAITING);
+        let mut reading = Reading {
+            batches,
+            format: String::new(),
+            bytes_total: None,
+            bytes: Arc::default(),
+        };
+        drop(sender);
+        let batch = reading.next_batch().now_or_never();
+        assert!(matches!(batch, Some(Batch::Unreadable(_))));
     }
 }

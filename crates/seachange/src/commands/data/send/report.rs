@@ -24,6 +24,7 @@ const SELECTED_MAX: usize = 100;
 /// Totals for one run.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {
+    /// The sum of the next four fields at the end of a run. It includes the invalid lines, as in release 0.2.0.
     pub(super) sent: u64,
     pub(super) applied: u64,
     pub(super) refused: u64,
@@ -156,6 +157,7 @@ impl Report {
             InvalidPayload::Cell { cells, .. } => Content::Cells(cells),
             InvalidPayload::TooLarge | InvalidPayload::CellCount { .. } => Content::Nothing,
         };
+        summary.sent += 1;
         summary.invalid += 1;
         summary.failed += 1;
         if self.invalid_lines.len() < SELECTED_MAX {
@@ -267,7 +269,7 @@ impl Summary {
         let counts = counts.map(|(name, count)| format!("{} {name}", output::grouped(*count)));
         let mut text = format!(
             "{} sent: {} in {:.1} s, {} per second",
-            output::grouped(self.sent),
+            output::grouped(self.sent - self.invalid),
             counts.collect::<Vec<_>>().join(", "),
             elapsed.as_secs_f64(),
             output::grouped(output::per_second(self.applied + self.refused, elapsed))
@@ -305,6 +307,17 @@ mod tests {
     fn rate_is_per_second() {
         assert_eq!(output::per_second(500, Duration::from_millis(250)), 2000);
         assert_eq!(output::per_second(0, Duration::ZERO), 0);
+    }
+
+    #[test]
+    fn invalid_rows_count_as_sent_in_json() {
+        let mut report = Report::new(None).unwrap();
+        let invalid = InvalidPayload::CellCount { row: 1, header: 2 };
+        report.not_sent(2, invalid).unwrap();
+        report.not_sent(3, InvalidPayload::Skipped(Skipped::Empty)).unwrap();
+        let json = serde_json::to_value(&report.summary).unwrap();
+        assert_eq!([&json["sent"], &json["failed"], &json["skipped"]], [1, 1, 2]);
+        assert!(report.summary.text(Duration::ZERO).starts_with("0 sent"));
     }
 
     #[test]
