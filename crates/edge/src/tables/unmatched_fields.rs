@@ -54,7 +54,9 @@ pub(crate) async fn check(
     let (Some(active), Some(contract)) = (catalog.active_version(application), &safeguards.contract) else {
         return Vec::new();
     };
-    let mut fields = declared(&active.manifest, &plan.manifest, contract, moves);
+    let active_contract = catalog.contract(application, active.manifest.version);
+    let active_indexes = active_contract.map_or(&[][..], |contract| &contract.indexes);
+    let mut fields = declared(&active.manifest, active_indexes, &plan.manifest, contract, moves);
     let sources = fields.iter().flat_map(|field| &field.sources);
     let tables: BTreeSet<&str> = sources.map(|source| source.table).collect();
     let deadline = api.environment.clock.now() + FIELD_SEARCH_TIME_MAX;
@@ -75,6 +77,7 @@ pub(crate) async fn check(
 
 fn declared<'p>(
     before: &Manifest,
+    indexes_before: &[TableIndex],
     after: &Manifest,
     contract: &'p Contract,
     moves: &[(String, String)],
@@ -108,6 +111,11 @@ fn declared<'p>(
         ..
     } in &contract.indexes
     {
+        // A field can be absent for good reasons, so an index is reported only by the upgrade that affects it.
+        let is_same = |old: &TableIndex| old.table == *table && old.fields == *pointers;
+        if indexes_before.iter().any(is_same) && !due.iter().any(|one| one.from == *table || one.to == *table) {
+            continue;
+        }
         for pointer in pointers {
             let arriving = due.iter().copied().filter(|one| one.to == *table);
             let mut sources: Vec<Source<'p>> = arriving

@@ -122,9 +122,26 @@ async fn dry_run_warns_about_unmatched_fields() {
 
     // The upgrade itself prints the warning, and proceeds.
     let package = version_2(&index("mial"), "");
-    let upgrade = line.run(&["app", "upgrade", "resources", &package.path().display().to_string()]);
+    let directory = package.path().display().to_string();
+    let upgrade = line.run(&["app", "upgrade", "resources", &directory, "--finalize"]);
     assert_eq!(upgrade.code, 0, "{upgrade:?}");
     assert_mentions(&upgrade.err, &["warning", "\"mial\""]);
+
+    // Later upgrades report the index again only if they change it, or move rows of its table.
+    let unchanged = index("mial");
+    for (exit, table, more) in [
+        (0, &unchanged, String::new()),
+        (5, &index("mail"), String::new()),
+        (5, &unchanged, split("kind", "")),
+    ] {
+        let package = version_2(table, &more);
+        let path = package.path().join("manifest.toml");
+        let manifest = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, manifest.replace("version = 2", "version = 3")).unwrap();
+        let directory = package.path().display().to_string();
+        let later = line.dry_run(exit, &["app", "upgrade", "resources", &directory]);
+        assert_eq!(later.checks.iter().any(|check| check.name == "fields"), exit == 5);
+    }
     cluster.stop().await;
 }
 
