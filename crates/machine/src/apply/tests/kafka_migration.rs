@@ -563,7 +563,7 @@ fn reopening_aborts_copied_transactions() {
     assert_eq!(blue.committed("a"), "");
     blue.hand_over_to(&green, change, HandoverStep::Reopen);
     blue.clean_after(1);
-    assert_eq!(blue.committed("a"), "2.");
+    assert_eq!(blue.committed("a"), ".2.");
 }
 
 #[test]
