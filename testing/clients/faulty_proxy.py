@@ -6,6 +6,7 @@
 | /status-N | Passes the health check, and responds to everything else with a page of that status. |
 | /lose-first | Forwards everything, and replaces the first response to each write with a 502 page. |
 | /lose-all | Forwards everything, and replaces every response to a write with a 502 page. |
+| /lose-token | Like /lose-first, and removes the token from each repeated write. |
 | /cut | Breaks a streaming response in the middle of its second line. |
 | /expire | Replaces the session of each write whose sequence number is 2 with an unknown one. |
 
@@ -57,11 +58,13 @@ class Handler(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items() if name.lower() not in HOP_HEADERS}
         if fault == "expire" and headers.get("seachange-sequence") == "2":
             headers["seachange-session"] = "1"
+        write = (self.path, body, headers.get("seachange-session"), headers.get("seachange-sequence"))
+        if fault == "lose-token" and self.server.writes[write]:
+            del headers["authorization"]
         status, response_headers, response = self.forward(f"/{path}", headers, body)
         if self.command != "GET" and path != "v1/sessions":
-            write = (self.path, body, headers.get("seachange-session"), headers.get("seachange-sequence"))
             self.server.writes[write] += 1
-            if fault == "lose-all" or (fault == "lose-first" and self.server.writes[write] == 1):
+            if fault == "lose-all" or (fault in ("lose-first", "lose-token") and self.server.writes[write] == 1):
                 return self.respond(502, PAGE)
         is_cut = fault == "cut" and response.count(b"\n") > 1
         self.respond(status, response, response_headers, response.index(b"\n") + 9 if is_cut else None)

@@ -1,10 +1,14 @@
 import { OutcomeUnknown } from "./errors.js";
 /** The cluster expires a session after 30 idle minutes. */
 const IDLE_MS_MAX = 20 * 60 * 1000;
+/** The most writes from the oldest unfinished one on. The cluster rejects a write that 4,096 later ones have overtaken. */
+const WINDOW = 128;
 export class Session {
     cluster;
     #current;
     #usedMs = 0;
+    /** For each recent write, a promise that resolves when it and all earlier writes have finished. */
+    #finished = [];
     constructor(cluster) {
         this.cluster = cluster;
     }
@@ -21,15 +25,24 @@ export class Session {
         };
         if (key)
             return send(key);
-        const current = this.#use(deadline);
-        try {
-            return await send({ session: await current.id, sequence: ++current.sequence });
-        }
-        catch (error) {
-            if (error instanceof OutcomeUnknown && error.code === "session_expired")
-                this.#discard(current);
-            throw error;
-        }
+        return this.#inWindow(async () => {
+            const current = this.#use(deadline);
+            try {
+                return await send({ session: await current.id, sequence: ++current.sequence });
+            }
+            catch (error) {
+                if (error instanceof OutcomeUnknown && error.code === "session_expired")
+                    this.#discard(current);
+                throw error;
+            }
+        });
+    }
+    #inWindow(write) {
+        const previous = this.#finished.at(-1);
+        const turn = this.#finished.length >= WINDOW ? this.#finished.shift() : undefined;
+        const result = turn ? turn.then(write) : write();
+        this.#finished.push(Promise.allSettled([previous, result]).then(() => undefined));
+        return result;
     }
     #use(deadline) {
         if (!this.#current || Date.now() - this.#usedMs > IDLE_MS_MAX) {

@@ -6,6 +6,8 @@ import type { Request } from "./wire.js";
 
 /** The cluster expires a session after 30 idle minutes. */
 const IDLE_MS_MAX = 20 * 60 * 1000;
+/** The most writes from the oldest unfinished one on. The cluster rejects a write that 4,096 later ones have overtaken. */
+const WINDOW = 128;
 
 /** A session from `Client.openSession`, and a sequence number from 1 that no other write in it uses. */
 export interface IdempotencyKey {
@@ -21,6 +23,8 @@ interface OpenSession {
 export class Session {
   #current?: OpenSession;
   #usedMs = 0;
+  /** For each recent write, a promise that resolves when it and all earlier writes have finished. */
+  readonly #finished: Promise<void>[] = [];
 
   constructor(private readonly cluster: Cluster) {}
 
@@ -37,13 +41,23 @@ export class Session {
       return this.cluster.json<T>({ ...request, headers, retry: "in-session" }, deadline);
     };
     if (key) return send(key);
-    const current = this.#use(deadline);
-    try {
-      return await send({ session: await current.id, sequence: ++current.sequence });
-    } catch (error) {
-      if (error instanceof OutcomeUnknown && error.code === "session_expired") this.#discard(current);
-      throw error;
-    }
+    return this.#inWindow(async () => {
+      const current = this.#use(deadline);
+      try {
+        return await send({ session: await current.id, sequence: ++current.sequence });
+      } catch (error) {
+        if (error instanceof OutcomeUnknown && error.code === "session_expired") this.#discard(current);
+        throw error;
+      }
+    });
+  }
+
+  #inWindow<T>(write: () => Promise<T>): Promise<T> {
+    const previous = this.#finished.at(-1);
+    const turn = this.#finished.length >= WINDOW ? this.#finished.shift() : undefined;
+    const result = turn ? turn.then(write) : write();
+    this.#finished.push(Promise.allSettled([previous, result]).then(() => undefined));
+    return result;
   }
 
   #use(deadline: number): OpenSession {

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import tempfile
+import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
@@ -13,6 +14,7 @@ import ledger_single
 from ledger import LedgerClient
 from seachange_client import Client, Failed, File, IdempotencyKey, OutcomeUnknown, Refused, Unavailable
 from seachange_client.addresses import parse_addresses
+from seachange_client.session import WINDOW
 
 FIXTURE = json.loads(os.environ["SEACHANGE_FIXTURE"])
 NODES = list(FIXTURE["processes"])
@@ -193,6 +195,35 @@ class Faults(Case):
         # The token function fails for the retry.
         lossy = LedgerClient(self.enterContext(Client(f"{PROXY}/lose-all", token=[TOKEN].pop)))
         self.fails(OutcomeUnknown, "outcome_unknown", lossy.transfer, transfer, key=key)
+
+    def test_rejected_retry_leaves_outcome_unknown(self):
+        single = ledger_single.LedgerClient(f"{PROXY}/lose-token", token=TOKEN)
+        self.fails(ledger_single.Failed, "outcome_unknown", single.transfer, self.accounts())
+        self.assertEqual(self.transferred(), 1)
+
+    def test_stalled_write_is_not_overtaken_indefinitely(self):
+        transfer, stalled, released = self.accounts(), threading.Event(), threading.Event()
+
+        def token():
+            if threading.current_thread() is not threading.main_thread():
+                stalled.set()
+                released.wait()
+            return TOKEN
+
+        client = self.enterContext(Client(NODES[0], token=token, ca_file=CA, timeout=300))
+        ledger, pool = LedgerClient(client), self.enterContext(ThreadPoolExecutor())
+        self.addCleanup(released.set)
+        ledger.transfer(transfer)
+        first = pool.submit(ledger.transfer, transfer)
+        stalled.wait()
+        for _ in range(WINDOW - 1):
+            ledger.transfer(transfer)
+        client._cluster.timeout = 0.2
+        self.fails(Unavailable, "unavailable", ledger.transfer, transfer)
+        client._cluster.timeout = 30
+        released.set()
+        first.result()
+        self.assertEqual(self.transferred(), WINDOW + 1)
 
     def test_write_without_session_is_sent_once(self):
         consumer = self.through("lose-all").stream("ledger.transfers").consumer(self.name)

@@ -180,6 +180,23 @@ test("error says whether a write may apply", async () => {
   await fails("OutcomeUnknown", "outcome_unknown", lossy.transfer(transfer, { key }));
 });
 
+test("rejected retry leaves the outcome unknown", async () => {
+  const [transfer, single] = [await accounts("retry"), new SingleFile(`${fixture.proxy}/lose-token`, 30, { token })];
+  await assert.rejects(single.transfer(transfer), { code: "outcome_unknown" });
+  assert.equal(await transferred(transfer), 1);
+});
+
+test("concurrent writes wait for earlier ones", async () => {
+  let requests = 0;
+  const counted = () => (requests++, token);
+  const [transfer, sender] = [await accounts("window"), new LedgerClient(new Client(nodes[0], { ca, token: counted }))];
+  const sent = range(300).map(() => sender.transfer(transfer));
+  await Promise.race(sent);
+  assert.ok(requests < 300, `${requests} requests were sent before the first response`);
+  await Promise.all(sent);
+  assert.equal(await transferred(transfer), 300);
+});
+
 test("write without a session is sent once", async () => {
   const consumer = through("lose-all").stream("ledger.transfers").consumer("ts-once");
   await fails("OutcomeUnknown", "outcome_unknown", consumer.commit(0));

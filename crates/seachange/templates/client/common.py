@@ -102,6 +102,14 @@ class _Connection:
         # A silent address must leave time for the others. The limit doubles after each timeout.
         count = len(self._addresses)
         limit = self._seconds if count == 1 else min(2.0, self._seconds / 2.0 ** min(count, 7))
+        # Whether an attempt ended without a node's response. A later rejection then says nothing about that attempt.
+        has_doubt = False
+
+        def doubted(failed: Failed) -> Failed:
+            if has_doubt and "Seachange-Session" in (headers or {}) and failed.code != "unavailable":
+                return Failed("outcome_unknown", f"an earlier attempt may have been applied; the retry failed: {failed}")
+            return failed
+
         while True:
             failed = Failed("unavailable", "no address is known")
             for address in self._addresses:
@@ -115,6 +123,7 @@ class _Connection:
                     text = answer.read()
                 except (OSError, http.client.HTTPException) as error:
                     failed = Failed("unavailable", f"{address.netloc}: {error}")
+                    has_doubt |= not isinstance(error, ConnectionRefusedError)
                     if isinstance(error, socket.timeout):
                         limit = min(limit * 2, self._seconds)
                     continue
@@ -130,10 +139,14 @@ class _Connection:
                     failed = Failed("unavailable", f"{address.netloc}: status {answer.status} is not from a node")
                     # A proxy's page. Every request here is a read, opens a session or is in one, so a retry is safe.
                     if answer.status < 300 or answer.status >= 500 or answer.status in (408, 429):
+                        has_doubt = True
                         continue
+                if answer.status in (401, 403, 429):
+                    raise doubted(failed)
                 # Nothing was done, or what was done is not done again: another node may know more.
                 if answer.status not in (502, 503, 504):
                     raise failed
+                has_doubt |= answer.status != 503
             if time.monotonic() > until:
-                raise failed
+                raise doubted(failed)
             time.sleep(0.1)

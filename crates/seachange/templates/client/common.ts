@@ -1,3 +1,4 @@
+/// <reference lib="es2020.bigint" />
 /** The application refused the command. `reply` contains its reason. */
 export class Refused extends Error {
   reply: unknown;
@@ -86,6 +87,8 @@ class Connection {
   // The underscore keeps these names apart from the methods of commands. A function hides the token from logging.
   private _credentials: () => Record<string, string>;
   private _ca?: string;
+  /** For each recent command, a promise that resolves when it and all earlier commands have finished. */
+  private _finished: Promise<unknown>[] = [];
 
   /** `at` lists the nodes, each as HOST:PORT or as a URL. `ca` is a CA certificate in PEM, and enables TLS. */
   constructor(at: string | string[] = "http://127.0.0.1:7070", seconds = 30, options: { token?: string; ca?: string } = {}) {
@@ -114,7 +117,16 @@ class Connection {
   }
 
   protected async command(app: string, name: string, version: number, payload: unknown): Promise<unknown> {
-    const path = `/v1/apps/${app}/commands/${name}?version=${version}`;
+    const send = () => this._send(`/v1/apps/${app}/commands/${name}?version=${version}`, payload);
+    // The cluster rejects a command that 4,096 later ones have overtaken, so at most 128 are in flight.
+    const previous = this._finished[this._finished.length - 1];
+    const turn = this._finished.length >= 128 ? this._finished.shift() : undefined;
+    const result = turn ? turn.then(send) : send();
+    this._finished.push(result.then(() => previous, () => previous));
+    return result;
+  }
+
+  private async _send(path: string, payload: unknown): Promise<unknown> {
     const claim = await this.claim();
     const answer = await this.ask("POST", path, payload, claim).catch((error) => {
       // The outcome is unknown. The next command opens a new session.
@@ -150,6 +162,12 @@ class Connection {
     // A silent address must leave time for the others. The limit doubles after each timeout.
     const count = this.bases.length;
     let limit = count === 1 ? this.milliseconds : Math.min(2000, this.milliseconds / 2 ** Math.min(count, 7));
+    // Whether an attempt ended without a node's response. A later rejection then says nothing about that attempt.
+    let hasDoubt = false;
+    const doubted = (failed: Failed) =>
+      hasDoubt && "seachange-session" in headers && failed.code !== "unavailable"
+        ? new Failed("outcome_unknown", `an earlier attempt may have been applied; the retry failed: ${failed.message}`)
+        : failed;
     for (;;) {
       let failed = new Failed("unavailable", "no address is known");
       // Every request here is a read, opens a session or is in one, so a retry on any node is safe.
@@ -161,6 +179,7 @@ class Connection {
           [status, text] = await exchange(base + path, { method, headers, signal }, body, this._ca);
         } catch (error) {
           failed = new Failed("unavailable", `${base}: ${error}`);
+          hasDoubt ||= ((error as any)?.cause ?? error)?.code !== "ECONNREFUSED";
           if (signal.aborted) limit *= 2;
           continue;
         }
@@ -176,13 +195,16 @@ class Connection {
         }
         if (typeof answer?.code === "string") {
           failed = new Failed(answer.code, answer.detail ?? "");
+          if ([401, 403, 429].includes(status)) throw doubted(failed);
           if (![502, 503, 504].includes(status)) throw failed;
+          hasDoubt ||= status !== 503;
         } else {
           failed = new Failed("unavailable", `${base}: status ${status} is not from a node`);
           if (status >= 300 && status < 500 && status !== 408 && status !== 429) throw failed;
+          hasDoubt = true;
         }
       }
-      if (Date.now() > until) throw failed;
+      if (Date.now() > until) throw doubted(failed);
       await new Promise((resume) => setTimeout(resume, 100));
     }
   }
