@@ -23,7 +23,7 @@ pub(super) enum UncertainNumber {
     Rounded,
 }
 
-/// What is known about the way in which a file writes numbers.
+/// The known conventions of a file for writing numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Notation {
     /// The decimal mark that the user has specified.

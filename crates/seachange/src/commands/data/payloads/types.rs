@@ -1,4 +1,4 @@
-//! What a command's JSON Schema says about the columns of a table.
+//! The constraints that a command's JSON Schema puts on the columns of a table.
 
 use std::collections::{BTreeMap, BTreeSet};
 

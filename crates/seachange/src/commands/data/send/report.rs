@@ -62,7 +62,7 @@ struct LineError {
     detail: String,
 }
 
-/// What the rejects file records of a line.
+/// The details of a line that the rejects file records.
 #[derive(Clone, Copy)]
 enum Content<'a> {
     Payload(&'a Bytes),
