@@ -111,7 +111,7 @@ fn declared<'p>(
         ..
     } in &contract.indexes
     {
-        // A field can be absent for good reasons, so an index is reported only by the upgrade that affects it.
+        // An optional field can be absent from every row, so an index is reported only by the upgrade that affects it.
         let is_same = |old: &TableIndex| old.table == *table && old.fields == *pointers;
         if indexes_before.iter().any(is_same) && !due.iter().any(|one| one.from == *table || one.to == *table) {
             continue;

@@ -230,7 +230,11 @@ impl Head<'_> {
         };
         // Empty rows are no evidence if the table has them too, as it does with the line ending `\r\r\n`.
         let is_set_apart = header - last > data - header;
-        Ok(self.delimiter.is_some() || is_set_apart || titles.len() == 1 && self.rows[last].width() == 1)
+        // A title with trailing delimiters looks like a header whose other columns have no names. The next row is then
+        // the header only if it differs from the data, which has a number.
+        let is_distinct = !self.is_data(header, &self.rows[last]) || self.rows.get(data).is_some_and(Row::has_number);
+        let is_single_title = titles.len() == 1 && self.rows[last].width() == 1 && is_distinct;
+        Ok(self.delimiter.is_some() || is_set_apart || is_single_title)
     }
 
     /// Returns whether a row has as many cells as `header` when it is split with the delimiter of `header`.
@@ -458,6 +462,7 @@ mod tests {
         let (mut options, id) = (ReadOptions::default(), "CSV with the columns id");
         let text = "id,\na,\nb,\nc,x\nd,y\n";
         check(text, &options, id, &[2, 3, 4, 5]);
+        check("id,\na,x\nb,y\n", &options, id, &[2, 3]);
         check(&text.replace('\n', "\r\r\n"), &options, id, &[3, 5, 7, 9]);
         check("Report,\nMay,\n,\nid,n\na,1\n", &options, &below(4), &[5]);
         options.types = Types::of_schema(&json!({"properties": {"id": {}, "n": {}}}));
@@ -473,6 +478,7 @@ mod tests {
         };
         check("Report,\nid,n\na,1\n", &ReadOptions::default(), &below(2), &[3]);
         assert!(warns("Report,\nid,n\na,1\n"));
+        assert!(warns("Report,\nname,city\nada,london\n"));
         assert!(warns("Report,\nMay,\nid,n\na,1\n"));
         assert!(!warns("Report, May\n\nid,n,m\na,1,2\n"));
         assert!(!warns("id,tags\n\na,x;y;z\nb,u;v;w\n"));

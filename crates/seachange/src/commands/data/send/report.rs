@@ -166,7 +166,7 @@ impl Report {
         self.record_error(line, "unreadable", reason.to_string(), content)
     }
 
-    /// Returns instructions for sending the invalid lines without repeating the others. Empty if there are none.
+    /// Returns instructions for sending the invalid lines without repeating the others. Empty if all lines are valid.
     pub(super) fn invalid_lines_remedy(&self) -> String {
         let flag = match self.summary.invalid {
             0 => return String::new(),
