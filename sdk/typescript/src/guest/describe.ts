@@ -1,0 +1,53 @@
+import type { Application, ExpectedDifference, Move } from "../application.js";
+import type { Cast } from "../handler.js";
+import { ANYTHING, type JsonSchema, type Schema } from "../schema.js";
+import type { Index } from "../table.js";
+
+interface Operation {
+  name: string;
+  payload: JsonSchema;
+  reply: JsonSchema;
+}
+
+/** An application's declarations as JSON, from which the build writes the manifest. */
+export interface Description {
+  name: string;
+  version: number;
+  about: string;
+  commands: (Operation & { version: number; internal: boolean; upcasts: Cast[] })[];
+  queries: Operation[];
+  tables: { name: string; schema: JsonSchema; shape: number; converts: number[]; indexes: Record<string, Index> }[];
+  streams: { name: string; schema: JsonSchema; eventVersion?: number; downcasts?: Cast[] }[];
+  config: { name: string; value: unknown }[];
+  endpoints: string[];
+  moves: Move[];
+  expectedDifferences: ExpectedDifference[];
+}
+
+function operation({
+  name,
+  payload,
+  reply,
+}: {
+  name: string;
+  payload: Schema<unknown>;
+  reply: Schema<unknown>;
+}): Operation {
+  return { name, payload: payload.toJSON(), reply: reply.toJSON() };
+}
+
+export function describe(app: Required<Application>): Description {
+  return {
+    ...app,
+    commands: app.commands.map((command) => {
+      const { version, internal, upcasts } = command;
+      return { ...operation(command), version, internal, upcasts };
+    }),
+    queries: app.queries.map(operation),
+    tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], indexes = {} } }) => {
+      return { name, schema: schema.toJSON(), shape, converts: converts.map((other) => other.shape), indexes };
+    }),
+    streams: app.streams.map(({ name, schema, options }) => ({ name, schema: schema.toJSON(), ...options })),
+    config: app.config.map(({ name, schema, value }) => ({ name, value: ANYTHING.parse(schema.stringify(value)) })),
+  };
+}

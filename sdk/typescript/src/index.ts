@@ -1,0 +1,14 @@
+// The library for writing Seachange applications. docs/reference/typescript-sdk.md describes it.
+
+export { application, type Application, type ExpectedDifference, type Move } from "./application.js";
+export { blobs, type BlobReference } from "./blob.js";
+export { resultHandler, type Call, type CallResponse, type CallResult, type ResultHandler } from "./call.js";
+export { config, type Config } from "./config.js";
+export type { Caller, Context, QueryContext } from "./context.js";
+export { command, query, type Cast, type Command, type Query } from "./handler.js";
+export type { Key } from "./native.js";
+export { Refusal } from "./refusal.js";
+export type { IndexRange, KeyRange, Row } from "./scan.js";
+export { s, type Infer, type Json, type Schema } from "./schema.js";
+export { stream, type Stream } from "./stream.js";
+export { conversion, table, type Conversion, type Index, type Table } from "./table.js";

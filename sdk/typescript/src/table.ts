@@ -1,0 +1,106 @@
+import { native, type Key } from "./native.js";
+import { scanIndex, scanKeys, type IndexRange, type KeyRange, type Row } from "./scan.js";
+import { INTEGER, type Schema } from "./schema.js";
+
+export interface Index {
+  /** The indexed fields, most significant first. Each is a JSON pointer with an optional leading slash. */
+  fields: string[];
+  unique?: boolean;
+}
+
+/** The conversion between another shape of a table's documents and its current shape, `T`. */
+export interface Conversion<T, Other = unknown> {
+  shape: number;
+  schema: Schema<Other>;
+  up(document: Other, key: Key): T;
+  /** The inverse of `up`, which makes a revert possible. */
+  down(document: T, key: Key): Other;
+}
+
+/** Declares a conversion. This function only helps the type checker to infer the other shape's type. */
+export function conversion<T, Other>(declaration: Conversion<T, Other>): Conversion<T, Other> {
+  return declaration;
+}
+
+interface Options<T, I extends string> {
+  indexes?: Record<I, Index>;
+  /** The number of the document format. The default is 1. */
+  shape?: number;
+  /** A conversion for every other shape that the table has had. */
+  converts?: Conversion<NoInfer<T>>[];
+}
+
+/** A table with documents of type `T`, and indexes named `I`. Its methods work only while a handler runs. */
+export class Table<T, I extends string = string> {
+  readonly name: string;
+  readonly schema: Schema<T>;
+  readonly options: Options<T, I>;
+
+  /** @internal */
+  constructor(name: string, schema: Schema<T>, options: Options<T, I>) {
+    this.name = name;
+    this.schema = schema;
+    this.options = options;
+  }
+
+  /** Returns a copy of the document, or `undefined` if the row does not exist. */
+  get(key: Key): T | undefined {
+    return native.get(this.name, key, this.schema.handle) as T | undefined;
+  }
+
+  has(key: Key): boolean {
+    return native.has(this.name, key);
+  }
+
+  /**
+   * Inserts or replaces a row, and removes its expiry time. If this command has read the row, stored top-level fields
+   * that the schema does not declare are preserved. To discard them, delete the row first.
+   */
+  put(key: Key, document: T): void {
+    native.put(this.name, key, this.schema.handle, document);
+  }
+
+  /** Deletes a row, if it exists. */
+  delete(key: Key): void {
+    native.delete(this.name, key);
+  }
+
+  /** Writes a row that expires at the given log time. */
+  putUntil(key: Key, document: T, atMs: number): void {
+    this.put(key, document);
+    this.expire(key, atMs);
+  }
+
+  /** Sets the expiry time of a row, in milliseconds since the Unix epoch. */
+  expire(key: Key, atMs: number): void {
+    native.put(`/until/${this.name}`, key, INTEGER.handle, atMs);
+  }
+
+  /** Removes the expiry time of a row. */
+  keep(key: Key): void {
+    native.delete(`/until/${this.name}`, key);
+  }
+
+  expiresAt(key: Key): number | undefined {
+    return native.get(`/until/${this.name}`, key, INTEGER.handle) as number | undefined;
+  }
+
+  /** Iterates over rows in key order. Rows are read in pages, so the iteration may not see writes made during it. */
+  scan(range: KeyRange = {}): Generator<Row<T>, void> {
+    return scanKeys(this.name, this.schema, range);
+  }
+
+  /** Iterates over rows in the order of an index. */
+  index(name: I, range: IndexRange = {}): Generator<Row<T>, void> {
+    return scanIndex(`${this.name}/${name}`, this.schema, range);
+  }
+}
+
+/** Declares a table. List it in the application's `tables`. */
+export function table<T, I extends string = never>(
+  name: string,
+  schema: Schema<T>,
+  options: Options<T, I> = {},
+): Table<T, I> {
+  return new Table(name, schema, options);
+}

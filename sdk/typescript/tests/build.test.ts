@@ -1,0 +1,130 @@
+// The build's generated files and errors.
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+
+import { GENERATED, generateFiles } from "../src/build/manifest.js";
+import { buildModule } from "../src/build/snapshot.js";
+import { ROOT } from "./cluster.js";
+
+const project = mkdtempSync(join(tmpdir(), "seachange-build-"));
+mkdirSync(join(project, "node_modules"));
+symlinkSync(join(ROOT, "console/node_modules/esbuild"), join(project, "node_modules/esbuild"));
+after(() => rmSync(project, { recursive: true }));
+
+/** Builds an application from one line of code, which is line 2 of its file, and the fields of its declaration. */
+function build(code: string, fields = ""): Map<string, string> {
+  const imports = 'import { application, command, config, resultHandler, s, stream, table } from "seachange-sdk";';
+  const declaration = `export default application({ name: "a", version: 3, ${fields} });`;
+  writeFileSync(join(project, "app.ts"), [imports, code, declaration].join("\n"));
+  return generateFiles(buildModule(project, "app.ts").description);
+}
+
+function fails(code: string, fields: string, message: RegExp): void {
+  assert.throws(() => build(code, fields), { name: "BuildError", message });
+}
+
+test("top level has no time, randomness or tables", () => {
+  for (const code of ["new Date()", "Math.random()", "crypto.randomUUID()", 'table("t", s.json()).get("a")']) {
+    fails(`try { globalThis.value = ${code}; } catch {}`, "", /top level[^]*\(app\.ts:2\)/);
+  }
+});
+
+test("packages can read the clock while loading", () => {
+  writeFileSync(join(project, "node_modules/modern.js"), "export const now = () => Date.now(), loaded = now();");
+  writeFileSync(
+    join(project, "node_modules/legacy.js"),
+    "exports.now = () => Date.now(); exports.loaded = exports.now();",
+  );
+  for (const name of ["modern", "legacy"]) {
+    const files = build(`import { loaded } from "${name}";`, 'config: [config("loaded", s.integer(), loaded)]');
+    assert.match(files.get("manifest.toml") ?? "", /loaded = 0/);
+    fails(`import { now } from "${name}"; now();`, "", /top level[^]*\(app\.ts:2\)/);
+  }
+});
+
+test("errors name their source", () => {
+  fails('import { readFileSync } from "node:fs"; readFileSync("a");', "", /cannot import "node:fs"[^]*app\.ts:2/);
+  fails('import "net";', "", /cannot import "net"/);
+  fails("const = 1;", "", /app\.ts:2/);
+  fails("null.field;", "", /TypeError[^]*app\.ts:2/);
+});
+
+test("invalid declarations are rejected", () => {
+  fails('const t = table("t", s.json());', "tables: [t, t]", /table t twice/);
+  fails("", 'name: "../a"', /name "..\/a" is invalid/);
+  fails("", 'streams: [stream("b.events", s.json())]', /b\.events/);
+  fails("", 'config: [config("c", s.json(), [null])]', /value c contains null/);
+  fails("const big = new Uint8Array(5 << 20).fill(1); globalThis.big = big;", "", /exceeds the limit/);
+});
+
+test("manifest omits what is unused", () => {
+  assert.equal(build("").get("manifest.toml"), `${GENERATED}application = "a"\nversion = 3\nmodule = "a.wasm"\n`);
+});
+
+test("declarations become the manifest", () => {
+  const files = build(
+    "const run = () => {};",
+    `endpoints: ["pay"],
+     config: [config("limits", s.json(), { "a b": ["\\x7f\\n"], max: 2n ** 63n - 1n })],
+     commands: [
+       command("c", { version: 3, payload: s.enum(["x", null]), reply: s.boolean(), run }),
+       command("c", { version: 2, upcasts: [{ from: 1, to: 2, program: "." }], run }),
+       resultHandler("paid", { context: s.string(), run }),
+     ],
+     tables: [table("t", s.string().describe("A name"), { indexes: { i: { fields: ["f"], unique: true } } })],
+     streams: [stream("a.s", s.json(), { eventVersion: 2, downcasts: [{ from: 2, to: 1, program: "del(.x)" }] })],
+     moves: [{ from: "old", to: "t", key: ".key", backKey: ".key" }],
+     expectedDifferences: [{ at: "rows:t" }]`,
+  );
+  const expected = String.raw`application = "a"
+    version = 3
+    module = "a.wasm"
+    endpoints = ["pay"]
+    config = { limits = { "a b" = ["\u007f\n"], max = 9223372036854775807 } }
+    [[commands]]
+    name = "c"
+    versions = [2, 3]
+    [[commands.upcasts]]
+    from = 1
+    to = 2
+    program = "."
+    [[commands.schemas]]
+    version = 3
+    file = "c-3.schema.json"
+    [[commands]]
+    name = "paid"
+    internal = true
+    [[commands.schemas]]
+    version = 1
+    schema = { type = "object", properties = { context = { type = "string" } } }
+    [[tables]]
+    name = "t"
+    [[tables.indexes]]
+    name = "i"
+    fields = ["f"]
+    unique = true
+    [[streams]]
+    name = "a.s"
+    event_version = 2
+    [[streams.downcasts]]
+    from = 2
+    to = 1
+    program = "del(.x)"
+    [[moves]]
+    from = "old"
+    to = "t"
+    key = ".key"
+    back_key = ".key"
+    [[expected_differences]]
+    at = "rows:t"`;
+  assert.deepEqual(files.get("manifest.toml")?.trim().split(/\n+/).slice(1), expected.split(/\n */));
+  assert.deepEqual(JSON.parse(files.get("c-3.schema.json") ?? ""), { enum: ["x", null] });
+  const schemas = JSON.parse(files.get("client-schemas.json") ?? "");
+  assert.deepEqual(
+    [schemas.commands.c, schemas.tables.t],
+    [{ reply: { type: "boolean" } }, { type: "string", description: "A name" }],
+  );
+});

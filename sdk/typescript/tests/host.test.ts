@@ -1,0 +1,172 @@
+// The SDK's features, in a MemoryHost.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { MemoryHost } from "seachange-sdk/testing";
+
+import * as app from "./fixture/app.js";
+import * as shop from "./fixture/shop.js";
+import { INDEX_SCANS, KEY_SCANS, PEOPLE } from "./scans.js";
+
+const start = (entry = "app") => new MemoryHost({ project: import.meta.dirname, entry: `fixture/${entry}.ts` });
+const ada = { key: "ada", person: { name: "Ada" } };
+
+test("scans follow their bounds across pages", () => {
+  const host = start();
+  for (const person of PEOPLE) host.apply(app.add, person);
+  for (const [range, keys] of KEY_SCANS) assert.deepEqual(host.query(app.byKey, range), keys);
+  for (const [range, keys] of INDEX_SCANS) assert.deepEqual(host.query(app.byCity, range), keys);
+});
+
+test("binary keys and large rows are scanned", () => {
+  const host = start();
+  host.put(app.values, Uint8Array.of(0xff, 0xff, 1), "x".repeat(100_000));
+  host.put(app.values, "a", 1);
+  const rows = "[...values.scan({ prefix: Uint8Array.of(0xff) })]";
+  const found = host.query(app.inspect, `${rows}.map((row) => [...row.keyBytes, values.get(row.keyBytes).length])`);
+  assert.deepEqual(found, [[0xff, 0xff, 1, 100_000]]);
+});
+
+test("array has one index entry per distinct element", () => {
+  const host = start("shop");
+  for (const [key, body] of Object.entries({ a: [3, 1, 3], b: [2], c: [] })) host.put(shop.results, key, { body });
+  assert.deepEqual(host.query(shop.byElement, undefined), ["c", "a", "b", "a"]);
+});
+
+test("unique index refuses a duplicate", () => {
+  const host = start();
+  host.apply(app.add, ada);
+  assert.throws(() => host.apply(app.add, { ...ada, key: "other" }), { name: "Refusal", code: "duplicate" });
+  assert.deepEqual(host.rows(app.people), [["ada", '{"name":"Ada"}']]);
+});
+
+test("undeclared fields survive a write", () => {
+  const host = start();
+  const unknown = '"id":18446744073709551615,"rate":0.10000000000000000001';
+  host.put(app.people, "ada", Buffer.from(`{${unknown},"name":"Ada","age":36}`));
+  host.apply(app.rename, { key: "ada", name: "Eve" });
+  assert.deepEqual(host.rows(app.people), [["ada", `{"name":"Eve","age":36,${unknown}}`]]);
+  host.apply(app.rename, { key: "ada", name: "Eve", deleteFirst: true });
+  assert.deepEqual(host.rows(app.people), [["ada", '{"name":"Eve","age":36}']]);
+});
+
+test("rows expire unless they are kept", () => {
+  const host = start();
+  const untilMs = host.timeMs + 10;
+  for (const key of ["expires", "kept", "rewritten"]) host.apply(app.add, { key, person: { name: key }, untilMs });
+  assert.equal(host.apply(app.evaluate, 'people.keep("kept") ?? people.expiresAt("expires")'), untilMs);
+  host.apply(app.rename, { key: "rewritten", name: "again" });
+  host.advance(9);
+  assert.deepEqual(host.query(app.byKey, {}), ["expires", "kept", "rewritten"]);
+  host.advance(1);
+  assert.deepEqual(host.query(app.byKey, {}), ["kept", "rewritten"]);
+});
+
+test("timers run at their own times", () => {
+  const host = start();
+  const startMs = host.timeMs;
+  host.apply(app.remind, { text: "tea", inMs: 5, everyMs: 10 });
+  const payload = { text: "tea", everyMs: 10 };
+  assert.deepEqual(host.timers(), [{ key: "note", atMs: startMs + 5, command: "note", version: 2, payload }]);
+  host.advance(20);
+  const expected = [5, 15].map((delay) => ({ key: "timer", event: { text: "tea", atMs: startMs + delay } }));
+  assert.deepEqual(host.events(app.noted), expected);
+  host.apply(app.remind, { text: "", inMs: null });
+  assert.deepEqual(host.timers(), []);
+});
+
+test("refused timer is deleted", () => {
+  const host = start();
+  host.apply(app.remind, { text: "", inMs: 0 });
+  assert.deepEqual(
+    host.advance(0).map(({ code, details }) => [code, details]),
+    [["empty", { length: 0 }]],
+  );
+  assert.deepEqual(host.timers(), []);
+});
+
+test("context has the caller and configuration", () => {
+  const host = start();
+  assert.deepEqual(host.apply(app.about, undefined), { caller: null, fee: 5n, index: 1n, timeMs: host.timeMs });
+  host.caller = { name: "ada", groups: ["staff"] };
+  host.configure(app.fee, 7n);
+  assert.deepEqual(host.apply(app.about, undefined), { caller: host.caller, fee: 7n, index: 2n, timeMs: host.timeMs });
+});
+
+test("shapes convert in both directions", () => {
+  const host = start();
+  host.put(app.people, "ada", { called: "Ada" });
+  assert.throws(() => host.query(app.byKey, {}), { name: "Trap", message: /"ada" of people.*\/name/ });
+  host.migrate(app.people, 1, 2);
+  assert.deepEqual(host.get(app.people, "ada"), { name: "Ada" });
+  host.migrate(app.people, 2, 1);
+  assert.deepEqual(host.rows(app.people), [["ada", '{"called":"Ada"}']]);
+});
+
+test("only kept blobs outlive an hour", () => {
+  const host = start();
+  const bytes = Uint8Array.from({ length: 600_000 }, (_, position) => position % 251);
+  const [kept, abandoned] = [host.upload(bytes), host.upload(bytes)];
+  assert.throws(() => host.apply(app.attach, { ...kept, pieces: 2 }), { code: "incomplete" });
+  host.apply(app.attach, kept);
+  host.advance(3_600_000);
+  assert.ok(Buffer.from(bytes).equals(host.query(app.download, kept)));
+  assert.throws(() => host.query(app.download, abandoned), { code: "incomplete" });
+  host.apply(app.detach, kept);
+  assert.throws(() => host.query(app.download, kept), { code: "incomplete" });
+});
+
+test("misuse of the host is a trap", () => {
+  const host = start();
+  assert.throws(() => host.query(app.inspect, 'values.put("a", 1)'), { name: "Trap" });
+  for (const code of ['table("other", s.json()).get("a")', 'values.put("k".repeat(1025), 1)', "values.get(1)"]) {
+    assert.throws(() => host.apply(app.evaluate, code), { name: "Trap" }, code);
+  }
+});
+
+test("call result reaches its handler once", () => {
+  const host = start("shop");
+  const order = 2n ** 62n + 1n;
+  host.apply(shop.charge, { order });
+  const request = { endpoint: "payments", path: "/charges", json: { order }, withinMs: 1000 };
+  assert.deepEqual(host.calls(), [{ key: "charge", ...request, then: "charged", context: order }]);
+  assert.throws(() => host.apply(shop.charge, { order }), { code: "pending" });
+  assert.throws(() => host.respond("charge", { status: 418 }), { code: "teapot" });
+  host.respond("charge", { status: 201, json: { order } });
+  assert.deepEqual(host.get(shop.results, "charge"), { order, body: { order }, type: "application/json" });
+  assert.throws(() => host.giveUp("charge"), /no call/);
+});
+
+test("calls end with bytes, a deadline or a cancellation", () => {
+  const host = start("shop");
+  host.apply(shop.charge, { order: 1n });
+  host.respond("charge", { status: 400, body: Uint8Array.of(0xff) });
+  assert.deepEqual(host.get(shop.results, "charge"), { order: 1, body: [0xff] });
+  host.apply(shop.charge, { order: 2n });
+  host.giveUp("charge");
+  assert.deepEqual(host.get(shop.results, "charge"), { order: 2, gaveUp: "deadline", body: [] });
+  host.apply(shop.charge, { order: 3n });
+  host.apply(shop.abandon, undefined);
+  const body = Uint8Array.of(0xfe);
+  host.apply(shop.notify, body);
+  assert.deepEqual(host.calls(), [{ key: "notify", endpoint: "payments", method: "PUT", body, atMostOnce: true }]);
+});
+
+test("failed command leaves no call", () => {
+  const host = start("shop");
+  assert.throws(() => host.apply(shop.charge, { order: -1n }), { code: "negative" });
+  for (const wrong of [{ endpoint: "other" }, { path: "/a/../b" }, { path: "//host" }]) {
+    assert.throws(() => host.apply(shop.charge, { order: 1n, ...wrong }), { name: "Trap" });
+  }
+  assert.deepEqual(host.calls(), []);
+});
+
+test("Zod validates a payload", () => {
+  const host = start("shop");
+  const email = "ada@example.com";
+  assert.deepEqual(host.apply(shop.register, { email } as never), { email, referrer: null });
+  assert.throws(() => host.apply(shop.register, { email: "ada", referrer: null }), {
+    code: "malformed",
+    message: /\/email/,
+  });
+});
