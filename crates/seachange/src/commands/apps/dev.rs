@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use client::Admin;
@@ -13,6 +12,7 @@ use machine::Digest;
 
 use super::change_progress::Watch;
 use super::package::{Package, PlanOptions};
+use super::project::{self, Language};
 use crate::cli::connection::{ClusterFlags, explained};
 use crate::cli::exit::{CliError, Exit, exit_of};
 use crate::cli::output;
@@ -27,10 +27,10 @@ Example:
 Each build permanently replaces the previous one as the application's next version. The version in the manifest only sets the first
 number. Data is preserved. This works only with nodes on this machine; use `seachange app upgrade` for other clusters.")]
 pub struct Arguments {
-    /// Directory that contains manifest.toml and the sources
+    /// Directory of the project
     #[arg(default_value = ".")]
     pub directory: PathBuf,
-    /// Build command, run by the shell in that directory [default: cargo, if there is a Cargo.toml]
+    /// Build command, run by the shell in that directory [default: as for `seachange app build`, in a Rust or TypeScript project]
     #[arg(long, value_name = "COMMAND")]
     pub build: Option<String>,
     /// Exit after the first build is active
@@ -40,13 +40,11 @@ pub struct Arguments {
     pub cluster: ClusterFlags,
 }
 
-const CARGO: &str = "cargo build --release --target wasm32-unknown-unknown";
-
 /// The interval at which the sources are polled for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Directories that contain no sources. Names that begin with a dot are ignored too.
-const IGNORED_DIRECTORIES: [&str; 2] = ["target", "node_modules"];
+const IGNORED_DIRECTORIES: [&str; 3] = ["target", "node_modules", "seachange-data"];
 
 /// The delay before a retry when no node is reachable.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -116,11 +114,13 @@ impl Arguments {
         let manifest = std::fs::read_to_string(self.directory.join("manifest.toml"));
         let manifest = manifest.ok().and_then(|text| ExtendedManifest::from_toml(&text).ok());
         let module = manifest.and_then(|extended| extended.manifest.module);
-        if self.command().is_none() {
+        let language = Language::detect(&self.directory);
+        if self.build.is_none() && language.is_none() {
             return;
         }
+        let outputs = language.unwrap_or(Language::Rust).build_outputs();
         let now = sources(&self.directory, seen);
-        for built in module.iter().map(String::as_str).chain(["Cargo.lock"]) {
+        for built in module.iter().map(String::as_str).chain(outputs.iter().copied()) {
             let path = self.directory.join(built);
             match now.get(&path) {
                 Some(source) => drop(seen.insert(path, *source)),
@@ -185,27 +185,14 @@ impl Arguments {
         output::line(format!("{name} now runs this build, as version {version}"))
     }
 
-    /// Returns the build command, or `None` if the application needs no build.
-    fn command(&self) -> Option<String> {
-        let cargo = || self.directory.join("Cargo.toml").is_file().then(|| CARGO.to_owned());
-        self.build.clone().or_else(cargo)
-    }
-
-    fn build(&self) -> anyhow::Result<()> {
-        let Some(build) = self.command() else {
-            return Ok(());
-        };
-        let ended = Command::new("sh")
-            .args(["-c", &build])
-            .current_dir(&self.directory)
-            .status();
-        let ended = ended.map_err(|error| CliError::failed(format!("cannot run {build:?}: {error}"), ""))?;
+    /// Builds the application, unless it needs no build.
+    fn build(&self) -> Result<(), CliError> {
         let remedy = "Fix the error and save the file to rebuild.";
-        anyhow::ensure!(
-            ended.success(),
-            CliError::failed(format!("{build:?} failed: {ended}"), remedy)
-        );
-        Ok(())
+        match (&self.build, Language::detect(&self.directory)) {
+            (Some(command), _) => project::run(command, &self.directory, remedy),
+            (None, Some(language)) => language.build(&self.directory, remedy),
+            (None, None) => Ok(()),
+        }
     }
 }
 
@@ -276,6 +263,7 @@ mod tests {
             "manifest.toml",
             "src/lib.rs",
             "target/a.wasm",
+            "seachange-data/log",
             ".git/HEAD",
             ".lib.rs.swp",
         ] {

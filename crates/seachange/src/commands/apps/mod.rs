@@ -1,6 +1,7 @@
 //! `seachange app`: creates, installs, upgrades and shows applications.
 
 mod already_deployed;
+mod build;
 pub mod change;
 pub mod change_progress;
 mod clients;
@@ -10,6 +11,7 @@ mod dry_run;
 mod install;
 mod new;
 pub mod package;
+mod project;
 mod rehearsal;
 mod remove;
 mod sdk_sources;
@@ -18,6 +20,7 @@ mod test;
 mod timer_versions;
 mod timers;
 mod trial;
+mod typescript_sdk;
 pub(super) mod warnings;
 
 use client::wire::{ApplicationInfo, VersionInfo};
@@ -30,6 +33,8 @@ use crate::cli::connection::ClusterFlags;
 pub enum Command {
     /// Create a new application project that is ready to build
     New(new::Arguments),
+    /// Build the module of a Rust or TypeScript application
+    Build(build::Arguments),
     /// Generate a typed client for an application in Python, TypeScript or Rust
     Client(clients::Arguments),
     /// Rebuild an application whenever its sources change, and deploy it to a local node
@@ -38,7 +43,7 @@ pub enum Command {
     Install(install::InstallArguments),
     /// Upgrade an application to its next version without downtime
     Upgrade(install::UpgradeArguments),
-    /// Run recorded commands against a version and report the differences; needs no cluster
+    /// Run an application's unit tests, or run recorded commands against it and report the differences; needs no cluster
     Test(test::TestArguments),
     /// Show the progress of converting rows to the newest shape, and set its rate
     Convert(convert::ConvertArguments),
@@ -64,6 +69,7 @@ impl Command {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
             Command::New(arguments) => arguments.run(),
+            Command::Build(arguments) => arguments.run(),
             Command::Client(arguments) => arguments.run(environment).await,
             Command::Dev(arguments) => arguments.run(environment).await,
             Command::Install(arguments) => arguments.run(environment).await,

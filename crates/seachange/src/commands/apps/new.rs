@@ -5,18 +5,23 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use machine::manifest::is_name;
 
-use super::sdk_sources;
+use super::project::Language;
+use super::{sdk_sources, typescript_sdk};
 use crate::cli::exit::CliError;
 use crate::cli::output;
 
 /// Flags of `app new`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Example:
-  seachange app new counters")]
+Examples:
+  seachange app new counters
+  seachange app new shop --lang typescript")]
 pub struct Arguments {
     /// Name of the application, and of the directory that is created
     pub name: String,
+    /// Language of the application
+    #[arg(long, value_enum, default_value_t = Language::Rust)]
+    pub lang: Language,
     /// Parent directory of the new project
     #[arg(long, alias = "within", default_value = ".", value_name = "DIRECTORY")]
     pub parent: PathBuf,
@@ -25,8 +30,8 @@ pub struct Arguments {
     pub sdk: Option<PathBuf>,
 }
 
-/// The project's files. Templates that Cargo or Git would interpret in this repository are stored under other names.
-const FILES: [(&str, &str); 5] = [
+/// A Rust project's files. Templates that tools would interpret in this repository are stored under other names.
+const RUST_FILES: [(&str, &str); 5] = [
     (
         "Cargo.toml",
         include_str!("../../../templates/application/Cargo.toml.template"),
@@ -41,6 +46,28 @@ const FILES: [(&str, &str); 5] = [
     ),
     ("README.md", include_str!("../../../templates/application/README.md")),
     ("src/lib.rs", include_str!("../../../templates/application/src/lib.rs")),
+];
+
+/// A TypeScript project's files. Its build generates the manifest.
+const TYPESCRIPT_FILES: [(&str, &str); 6] = [
+    (
+        "package.json",
+        include_str!("../../../templates/typescript/package.json.template"),
+    ),
+    (
+        "tsconfig.json",
+        include_str!("../../../templates/typescript/tsconfig.json.template"),
+    ),
+    (
+        ".gitignore",
+        include_str!("../../../templates/typescript/gitignore.template"),
+    ),
+    ("README.md", include_str!("../../../templates/typescript/README.md")),
+    ("src/app.ts", include_str!("../../../templates/typescript/src/app.ts")),
+    (
+        "src/app.test.ts",
+        include_str!("../../../templates/typescript/src/app.test.ts"),
+    ),
 ];
 
 /// The project subdirectory to which the SDK's sources are written.
@@ -69,20 +96,27 @@ impl Arguments {
                 CliError::failed(what, "Omit --sdk to use the bundled sources.")
             })?,
             None => {
-                write(&directory.join(SDK_DIRECTORY), &sdk_sources::files()?)?;
+                let copy = directory.join(SDK_DIRECTORY);
+                match self.lang {
+                    Language::Rust => write(&copy, &sdk_sources::files()?)?,
+                    Language::Typescript => write(&copy, typescript_sdk::FILES)?,
+                }
                 PathBuf::from(SDK_DIRECTORY)
             }
         };
-        write(&directory, &skeleton(&self.name, &sdk))?;
+        write(&directory, &skeleton(self.lang, &self.name, &sdk))?;
+        let contents = match self.lang {
+            Language::Rust => "src/lib.rs has the code, manifest.toml declares its commands and tables",
+            Language::Typescript => "src/app.ts has the code",
+        };
         output::line(format!(
-            "{} is ready: src/lib.rs has the code, manifest.toml declares its commands and tables, and README.md \
-                 explains how to build and run it",
+            "{} is ready: {contents}, and README.md explains how to build and run it",
             directory.display()
         ))
     }
 }
 
-fn write(directory: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
+fn write(directory: &Path, files: &[(&str, impl AsRef<[u8]>)]) -> anyhow::Result<()> {
     for (path, text) in files {
         let path = directory.join(path);
         if let Some(parent) = path.parent() {
@@ -93,13 +127,21 @@ fn write(directory: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn skeleton(name: &str, sdk: &Path) -> Vec<(&'static str, String)> {
+fn skeleton(language: Language, name: &str, sdk: &Path) -> Vec<(&'static str, String)> {
+    let sdk = sdk.display().to_string();
+    let (files, quoted_sdk) = match language {
+        Language::Rust => (&RUST_FILES[..], toml::Value::from(sdk).to_string()),
+        Language::Typescript => (
+            &TYPESCRIPT_FILES[..],
+            serde_json::Value::from(format!("file:{sdk}")).to_string(),
+        ),
+    };
     let fill = |text: &str| {
         text.replace("{{name}}", name)
             .replace("{{crate}}", &name.replace('-', "_"))
-            .replace("{{sdk}}", &toml::Value::from(sdk.display().to_string()).to_string())
+            .replace("{{sdk}}", &quoted_sdk)
     };
-    FILES.iter().map(|(path, text)| (*path, fill(text))).collect()
+    files.iter().map(|(path, text)| (*path, fill(text))).collect()
 }
 
 #[cfg(test)]
@@ -109,7 +151,7 @@ mod tests {
 
     #[test]
     fn skeleton_is_filled_in_with_valid_manifest() {
-        let files = skeleton("my-counters", Path::new("sdk"));
+        let files = skeleton(Language::Rust, "my-counters", Path::new("sdk"));
         for (path, text) in &files {
             assert!(!text.contains("{{"), "{path}: {text}");
         }
@@ -130,8 +172,22 @@ mod tests {
     #[test]
     fn sdk_path_is_a_toml_string() {
         let path = "a\"b\\c'\u{200b}\n";
-        let cargo: toml::Table = skeleton("counters", Path::new(path))[0].1.parse().unwrap();
+        let cargo: toml::Table = skeleton(Language::Rust, "counters", Path::new(path))[0]
+            .1
+            .parse()
+            .unwrap();
         assert_eq!(cargo["dependencies"]["sdk"]["path"].as_str(), Some(path));
+    }
+
+    #[test]
+    fn typescript_project_refers_to_the_sdk_by_path() {
+        let files = skeleton(Language::Typescript, "shop", Path::new("a\"b"));
+        assert!(files.iter().all(|(_, text)| !text.contains("{{")), "{files:?}");
+        let package: serde_json::Value = serde_json::from_str(&files[0].1).unwrap();
+        assert_eq!(
+            package["dependencies"],
+            serde_json::json!({"seachange-sdk": "file:a\"b"})
+        );
     }
 
     #[test]
@@ -140,6 +196,7 @@ mod tests {
         let new = |name: &str| {
             let arguments = Arguments {
                 name: name.into(),
+                lang: Language::Rust,
                 parent: directory.path().to_path_buf(),
                 sdk: None,
             };

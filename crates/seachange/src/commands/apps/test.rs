@@ -1,12 +1,14 @@
-//! `seachange app test`: runs a version of an application against a recording of another version's results.
+//! `seachange app test`: runs an application's unit tests, or runs a version against a recording of another version's
+//! results.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use environment::Environment;
 use host::Registry;
 use node::replay::{Recording, Trial};
 
 use super::package::Package;
+use super::project::Language;
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::commands::storage::replay::{Differences, explain};
@@ -15,32 +17,43 @@ use crate::commands::storage::replay::{Differences, explain};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 \
-Example:
+Examples:
+  seachange app test
   seachange app test ./ledger-2 ./monday.recording
 
 Create a recording with: seachange replay --data ./copy --from-index 100 --to-index 900 --record ./monday.recording
 The exit code is 1 if there are differences.")]
 pub struct TestArguments {
     /// Directory that contains the version's manifest.toml and the module that it names
+    #[arg(default_value = ".")]
     pub directory: PathBuf,
-    /// Recording file, created by `seachange replay --record`
-    pub recording: PathBuf,
+    /// Recording file, created by `seachange replay --record` [default: run the unit tests, with cargo or npm]
+    pub recording: Option<PathBuf>,
     /// Print at most N differences of each kind
-    #[arg(long, default_value_t = 20, value_name = "N")]
+    #[arg(long, default_value_t = 20, value_name = "N", requires = "recording")]
     pub limit: u32,
     /// Print JSON, one object per line
-    #[arg(long)]
+    #[arg(long, requires = "recording")]
     pub json: bool,
 }
 
 impl TestArguments {
-    /// Runs the recorded commands with the version, and compares the replies, the events and the final tables.
+    /// Runs the unit tests or the recording.
     ///
     /// # Errors
-    /// Fails if there are differences, or if the recording or the package is unusable.
+    /// Fails if a test fails, if there are differences, or if the recording or the package is unusable.
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        if let Some(recording) = &self.recording {
+            return self.compare(recording, environment);
+        }
+        Language::of(&self.directory)?.test(&self.directory)?;
+        output::line("the unit tests passed")
+    }
+
+    /// Runs the recorded commands with the version, and compares the replies, the events and the final tables.
+    fn compare(&self, recording: &Path, environment: &Environment) -> anyhow::Result<()> {
         let candidate = Package::read(&self.directory, false)?.into_candidate()?;
-        let recording = Recording::read(&*environment.disk, &self.recording).map_err(|error| explain(&error))?;
+        let recording = Recording::read(&*environment.disk, recording).map_err(|error| explain(&error))?;
         let registry = Registry::new(Vec::new());
         let trial = Trial::begin(&recording, &registry, &candidate);
         let mut trial = trial.map_err(|error| explain(&error))?;

@@ -1,0 +1,73 @@
+//! The TypeScript SDK, which is bundled in this binary. `app new` writes it into the new project.
+
+/// Embeds the SDK's files, each paired with its path relative to the SDK.
+macro_rules! files {
+    ($($path:literal),* $(,)?) => {
+        &[$(($path, include_bytes!(concat!("../../../bundled/sdk-typescript/", $path)))),*]
+    };
+}
+
+pub static FILES: &[(&str, &[u8])] = files![
+    "README.md",
+    "package.json",
+    "runtime/NOTICE.md",
+    "runtime/runtime.wasm",
+    "src/application.ts",
+    "src/blob.ts",
+    "src/build/bundle.ts",
+    "src/build/error.ts",
+    "src/build/instance.ts",
+    "src/build/json.ts",
+    "src/build/main.ts",
+    "src/build/manifest.ts",
+    "src/build/sections.ts",
+    "src/build/snapshot.ts",
+    "src/build/source-map.ts",
+    "src/build/toml.ts",
+    "src/call.ts",
+    "src/config.ts",
+    "src/context.ts",
+    "src/guest/clone.ts",
+    "src/guest/describe.ts",
+    "src/guest/dispatch.ts",
+    "src/guest/globals.ts",
+    "src/guest/text.ts",
+    "src/handler.ts",
+    "src/index.ts",
+    "src/native.ts",
+    "src/refusal.ts",
+    "src/scan.ts",
+    "src/schema.ts",
+    "src/stream.ts",
+    "src/table.ts",
+    "src/testing/guest.ts",
+    "src/testing/index.ts",
+    "src/testing/indexes.ts",
+    "src/testing/store.ts",
+    "src/testing/values.ts",
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn all_typescript_sources_are_bundled() {
+        let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("bundled/sdk-typescript");
+        let (mut found, mut directories) = (BTreeSet::new(), vec![sdk.clone()]);
+        while let Some(directory) = directories.pop() {
+            for entry in std::fs::read_dir(directory).unwrap() {
+                let path = entry.unwrap().path();
+                if path.is_dir() {
+                    directories.push(path);
+                } else {
+                    found.insert(path);
+                }
+            }
+        }
+        assert_eq!(found, FILES.iter().map(|(path, _)| sdk.join(path)).collect());
+    }
+}
