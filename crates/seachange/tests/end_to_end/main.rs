@@ -58,4 +58,5 @@ mod switch;
 mod tables;
 mod timers;
 mod tls_changes;
+mod typescript;
 mod unread_output;

@@ -9,6 +9,7 @@ use crate::cli::interrupt::{interrupted, unless_interrupted};
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
 use crate::commands::demo::local_cluster::LocalCluster;
+use crate::commands::demo::versions::typescript;
 use crate::commands::demo::{self, REPORT_BUG, console, side_by_side, tables};
 
 /// The scenarios of the demo.
@@ -20,6 +21,8 @@ pub enum Scene {
     Tables,
     /// Migrate resources, files and a Kafka topic to a cluster that runs the next version, and back
     SideBySide,
+    /// Upgrade a ledger from Rust to TypeScript, after a rehearsal that finds no difference, and revert
+    Typescript,
 }
 
 /// Flags of `demo`.
@@ -28,6 +31,7 @@ pub enum Scene {
 Examples:
   seachange demo --console
   seachange demo --seconds 10
+  seachange demo --scene typescript
   seachange demo --scene tables --resources 100000
   seachange demo --scene side-by-side --resources 100000
 
@@ -94,6 +98,12 @@ impl Arguments {
                 self.end(&report, report.table(), report.problems(), vec![cluster])
                     .await
             }
+            Scene::Typescript => {
+                let plan = demo::Plan { length, accounts };
+                let (report, cluster) = unless_interrupted(typescript::run(plan, &environment)).await?;
+                self.end(&report, report.table(), report.problems(), vec![cluster])
+                    .await
+            }
             Scene::Tables => {
                 let (report, cluster) = unless_interrupted(tables::run(plan, &environment)).await?;
                 self.end(&report, report.table(), report.problems(), vec![cluster])
@@ -152,7 +162,7 @@ fn print_addresses(clusters: &[LocalCluster], scene: Scene) {
     let at = addresses.unwrap_or_default().join(",");
     output::progress(format!("\nTry, in another terminal:\n  export SEACHANGE_AT={at}"));
     output::progress(match scene {
-        Scene::Versions => {
+        Scene::Versions | Scene::Typescript => {
             "  seachange status\n  seachange app show ledger\n  seachange get ledger accounts account-0001\n  \
              seachange send ledger transfer '{\"from\":\"account-0001\",\"to\":\"account-0002\",\"amount\":100}'\n  \
              seachange tail ledger.transfers --limit 3\n  seachange change list"

@@ -42,6 +42,17 @@ pub fn ledger_3() -> anyhow::Result<Package> {
     Package::embedded(include_str!("../../../bundled/ledger-3/manifest.toml"), MODULES[2])
 }
 
+/// Returns the embedded package of the TypeScript ledger, which is a version 2 that behaves like ledger 1.
+///
+/// # Errors
+/// The embedded package is invalid.
+pub fn ledger_typescript() -> anyhow::Result<Package> {
+    Package::embedded(
+        include_str!("../../../bundled/ledger-typescript/manifest.toml"),
+        include_bytes!("../../../bundled/ledger-typescript/ledger.wasm"),
+    )
+}
+
 /// Payload of `open`.
 #[derive(Debug, Serialize)]
 pub struct Open {

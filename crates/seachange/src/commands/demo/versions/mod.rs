@@ -5,6 +5,7 @@ pub mod report;
 pub mod tally;
 mod timeline;
 mod transfers;
+pub mod typescript;
 mod verify;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,41 @@
+//! The committed TypeScript ledger. `cargo xtask typescript` has the tests that need Node.js.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::binary::{program, run};
+use crate::releases::{V0_1_0, V0_2_0};
+
+/// Checks that the TypeScript ledger reproduces a recording of the Rust ledger.
+fn assert_matches_recording(binary: &Path) {
+    let package = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+    let mut test = Command::new(binary);
+    test.args(["app", "test"])
+        .arg(package.join("bundled/ledger-typescript"));
+    let result = run(test.arg(package.join("tests/formats/1/ledger.recording")));
+    assert_eq!(result.code, 0, "{result:?}");
+}
+
+#[test]
+fn typescript_ledger_runs_on_released_binaries() {
+    for binary in [V0_1_0, V0_2_0].into_iter().filter_map(|release| release.binary()) {
+        assert_matches_recording(&binary);
+    }
+}
+
+#[test]
+fn ledger_changes_language_under_load() {
+    // This also fills the shared code cache, so that the three nodes do not each compile the module.
+    assert_matches_recording(program());
+    let arguments = "demo --scene typescript --seconds 5 --accounts 100 --json";
+    let result = run(Command::new(program()).args(arguments.split(' ')));
+    let report: Value = serde_json::from_str(result.out.trim()).unwrap_or_else(|error| panic!("{error}: {result:?}"));
+    for key in ["lost", "doubled", "invented", "wrong_balances", "differed", "failed"] {
+        assert_eq!(report[key], 0, "{key}: {report}");
+    }
+    assert!(report["rehearsed"].as_u64() >= Some(1000), "{report}");
+    assert!(report["typescript_per_second"].as_u64() > Some(0), "{report}");
+    assert_eq!(result.code, 0, "{result:?}");
+}
