@@ -8,7 +8,7 @@ mkdir -p $prefix
 tar -xf ./*.tar.xz --strip-components=1 -C $prefix
 for file in man/man1/seachange{,-serve,-app-install}.1 bash-completion/completions/seachange \
     zsh/site-functions/_seachange fish/vendor_completions.d/seachange.fish seachange/node.toml \
-    doc/seachange/{LICENSE,RUST-NOTICES.html} seachange/examples/ledger-1/{manifest.toml,ledger.wasm}; do
+    doc/seachange/{LICENSE,RUST-NOTICES.html} seachange/examples/ledger-{1,typescript}/{manifest.toml,ledger.wasm}; do
     [ -s "$prefix/share/$file" ] || fail "the archive has no share/$file"
 done
 grep -q '^ExecStart=/usr/local/bin/seachange ' $prefix/lib/systemd/system/seachange.service

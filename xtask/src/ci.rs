@@ -10,7 +10,7 @@ use anyhow::Context;
 use crate::peers::{cargo, run_checked};
 use crate::{
     alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, python, releases,
-    repository, tidy,
+    repository, tidy, typescript,
 };
 
 /// A step's name and its function.
@@ -31,13 +31,14 @@ const FIRST: [Step; 6] = [
 ];
 
 /// Steps that mostly wait for downloads, timeouts and other processes.
-const WAITING: [Step; 7] = [
+const WAITING: [Step; 8] = [
     ("python", python::run),
     ("console", |root| console::run(root, &[])),
-    ("examples", doc_examples::run),
+    ("examples", |root| doc_examples::run(root, &[])),
     ("alerts", alerts::run),
     ("dependencies", dependencies::run),
     ("clients", |root| clients::run(root, &[])),
+    ("typescript", |root| typescript::run(root, &[])),
     ("kafka", |root| kafka::run(root, &[])),
 ];
 

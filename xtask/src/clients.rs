@@ -46,7 +46,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     linted
 }
 
-fn install_node_tools(root: &Path) -> anyhow::Result<()> {
+pub fn install_node_tools(root: &Path) -> anyhow::Result<()> {
     if root.join(NODE_TOOLS).exists() {
         return Ok(());
     }
@@ -55,7 +55,7 @@ fn install_node_tools(root: &Path) -> anyhow::Result<()> {
     run_checked(npm.current_dir(root.join("console")), "npm ci")
 }
 
-fn node_tool(root: &Path, name: &str) -> Command {
+pub fn node_tool(root: &Path, name: &str) -> Command {
     let mut tool = Command::new(root.join(NODE_TOOLS).join(name));
     tool.current_dir(root);
     tool

@@ -26,6 +26,7 @@ mod repository;
 mod semver;
 mod source;
 mod tidy;
+mod typescript;
 
 use std::process::ExitCode;
 
@@ -41,6 +42,8 @@ usage: cargo xtask TASK
   counts        compare instruction counts on the command path with the baseline (--accept: record a new baseline)
   clients       lint the client libraries, and test them and generated clients against target/debug/seachange
                 (--build: only rebuild clients/typescript/dist)
+  typescript    lint the TypeScript SDK, compare its modules with their sources, and test it against target/debug/seachange
+                (--build: rebuild the modules; bench: compare the Rust and TypeScript ledgers on target/release/seachange)
   console       lint the web console, compare its assets with a fresh build, and test it in Chromium (or run the named npm scripts)
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
@@ -48,7 +51,7 @@ usage: cargo xtask TASK
                 (frameworks: test Quix Streams, Faust, aiokafka and Java instead)
   kubernetes    test the Helm chart and the Compose file against target/debug/seachange, or against the binary in SEACHANGE
   python        lint the Python files with Ruff, and check their types with mypy
-  examples      run the commands of the README and the tutorial against target/debug/seachange
+  examples      run the commands of the README and the tutorials (or of the named pages) against target/debug/seachange
   fuzz          run all or the named fuzz targets for the given number of seconds each, with cargo-fuzz
   mutants       check that the simulator finds all or the named deliberate bugs in crates/sim/mutants
   releases      unpack or build the released binaries for the compatibility tests
@@ -83,10 +86,11 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "guests" => guests::run(rest),
         "counts" => counts::run(&root, rest),
         "clients" => clients::run(&root, rest),
+        "typescript" => typescript::run(&root, rest),
         "console" => console::run(&root, rest),
         "alerts" => alerts::run(&root),
         "dependencies" => dependencies::run(&root),
-        "examples" => doc_examples::run(&root),
+        "examples" => doc_examples::run(&root, rest),
         "kafka" => kafka::run(&root, rest),
         "kubernetes" => kubernetes::run(&root, rest),
         "python" => python::run(&root),

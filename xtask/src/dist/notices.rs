@@ -20,9 +20,13 @@ RUST-NOTICES.html. Packages that have the same license text are listed together,
 ";
 
 /// Notices that other tools generate, or that are maintained next to the code, each with its heading.
-const OTHER_NOTICES: [(&str, &str); 2] = [
+const OTHER_NOTICES: [(&str, &str); 3] = [
     ("The web console", "crates/edge/src/console/assets/LICENSES.txt"),
     ("The module transform.wasm", "apps/transform/NOTICE.md"),
+    (
+        "The runtime of TypeScript applications",
+        "sdk/typescript/runtime/NOTICE.md",
+    ),
 ];
 
 /// The standard texts for crates that contain no license file. The first license that a crate offers is used.

@@ -64,6 +64,13 @@ pub fn stage(release: &Release, binary: &Path, notices: &Notices) -> anyhow::Res
     copy(&root.join("CHANGELOG.md"), &documentation.join("CHANGELOG.md"))?;
     copy(&root.join("deploy/systemd/seachange.service"), &payload.join(UNIT))?;
     stage_examples(&root.join("apps"), &payload.join(EXAMPLES))?;
+    for file in ["manifest.toml", "ledger.wasm"] {
+        let example = payload.join(EXAMPLES).join("ledger-typescript");
+        copy(
+            &root.join("sdk/typescript/examples/ledger").join(file),
+            &example.join(file),
+        )?;
+    }
     Ok(payload)
 }
 

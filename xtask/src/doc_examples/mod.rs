@@ -1,4 +1,4 @@
-//! Runs the commands of the README and the tutorial against the built binary, and compares their output with the text.
+//! Runs the commands of the README and the tutorials against the built binary, and compares their output with the text.
 
 mod output;
 mod page;
@@ -6,28 +6,41 @@ mod session;
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
 use crate::guests::Compiler;
 use crate::prerequisites::skip;
 use crate::repository;
-use page::Step;
+use page::{Hunk, Step};
 use session::Session;
 
 const README: &str = "README.md";
 const TUTORIAL: &str = "docs/tutorial.md";
+const TYPESCRIPT_TUTORIAL: &str = "docs/tutorial-typescript.md";
 /// Commands that set up the reader's machine, or that other CI steps run.
 const SKIPPED: [&str; 4] = ["cargo run ", "cargo test", "export PATH=", "rustup target add "];
 const BUILD_MODULE: &str = "cargo build --release --target wasm32-unknown-unknown";
 
-/// Runs the examples of both pages. The tutorial requires a compiler for WebAssembly.
-pub fn run(root: &Path) -> anyhow::Result<()> {
-    run_page(root, README, None)?;
-    match Compiler::detect()?.first() {
-        Some(compiler) => run_page(root, TUTORIAL, Some(compiler)),
-        None => skip("examples", "the tutorial requires the target wasm32-unknown-unknown"),
+/// Runs the examples of the named pages, or of all pages.
+pub fn run(root: &Path, pages: &[String]) -> anyhow::Result<()> {
+    let all = [README, TUTORIAL, TYPESCRIPT_TUTORIAL].map(str::to_owned);
+    for page in if pages.is_empty() { &all[..] } else { pages } {
+        match page.as_str() {
+            README => run_page(root, page, None)?,
+            TUTORIAL => match Compiler::detect()?.first() {
+                Some(compiler) => run_page(root, page, Some(compiler))?,
+                None => skip("examples", "the tutorial requires the target wasm32-unknown-unknown")?,
+            },
+            TYPESCRIPT_TUTORIAL => match Command::new("npm").arg("--version").output() {
+                Ok(_) => run_page(root, page, None)?,
+                Err(_) => skip("examples", "the TypeScript tutorial requires Node.js and npm")?,
+            },
+            _ => bail!("cannot run {page}: the pages with examples are {all:?}"),
+        }
     }
+    Ok(())
 }
 
 fn run_page(root: &Path, path: &str, compiler: Option<&Compiler>) -> anyhow::Result<()> {
@@ -42,6 +55,8 @@ fn run_page(root: &Path, path: &str, compiler: Option<&Compiler>) -> anyhow::Res
                 session.run(text, expected.as_deref())
             }
             Step::Source { language, text } => edit_project(session.directory(), language, text),
+            Step::File { path, text } => session.write(path, text),
+            Step::Diff { path, hunks } => apply_diff(session.directory(), path, hunks),
         };
         result.with_context(|| format!("{path}:{line}"))?;
     }
@@ -56,7 +71,19 @@ fn build_module(project: &Path, compiler: Option<&Compiler>) -> anyhow::Result<(
     crate::peers::run_checked(cargo.env_remove("CARGO_TARGET_DIR"), BUILD_MODULE)
 }
 
-/// Makes the edit that the tutorial describes next to a block of source code.
+fn apply_diff(project: &Path, path: &str, hunks: &[Hunk]) -> anyhow::Result<()> {
+    let mut source = repository::read(project, path)?;
+    for Hunk { old, new } in hunks {
+        ensure!(
+            source.matches(old).count() == 1,
+            "{path} must contain this text once:\n{old}"
+        );
+        source = source.replace(old, new);
+    }
+    Ok(fs::write(project.join(path), source)?)
+}
+
+/// Makes the edit that the Rust tutorial describes next to a block of source code.
 fn edit_project(project: &Path, language: &str, text: &str) -> anyhow::Result<()> {
     const LAST_ARM: &str = "_ => Err(command.unknown()),";
     let (file, old, new, appended) = match language {

@@ -10,6 +10,35 @@ pub enum Step {
     },
     /// A block in another language.
     Source { language: String, text: String },
+    /// The contents of a file, in a block whose language is followed by the file's path.
+    File { path: String, text: String },
+    /// Edits of a file, in a `diff` block with the file's path. Lines with `@@` separate them.
+    Diff { path: String, hunks: Vec<Hunk> },
+}
+
+/// The replacement of some lines.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Hunk {
+    pub old: String,
+    pub new: String,
+}
+
+fn file_step(language: &str, path: &str, text: String) -> Step {
+    let path = path.to_owned();
+    if language != "diff" {
+        return Step::File { path, text };
+    }
+    let hunk = |lines: &str| {
+        let without = |marker: char| {
+            let kept = lines.lines().filter(|line| !line.starts_with(marker));
+            kept.map(|line| format!("{}\n", line.get(1..).unwrap_or_default()))
+                .collect()
+        };
+        let (old, new) = (without('+'), without('-'));
+        Hunk { old, new }
+    };
+    let hunks = text.split("@@\n").map(hunk).collect();
+    Step::Diff { path, hunks }
 }
 
 /// Returns the steps of a page, each with its line number.
@@ -25,6 +54,11 @@ pub fn steps(page: &str) -> Vec<(usize, Step)> {
             text: text.to_owned(),
             expected,
         };
+        if let Some((language, path)) = language.split_once(' ') {
+            let text = block.map(|(_, line)| format!("{line}\n")).collect();
+            steps.push((start, file_step(language, path, text)));
+            continue;
+        }
         match language {
             "sh" => steps.extend(block.map(|(number, line)| (number, command(line.trim(), None)))),
             "console" => {
@@ -67,6 +101,29 @@ mod tests {
                 (6, command("b", Some(vec!["out".to_owned()]))),
                 (8, command("c", Some(Vec::new()))),
                 (10, source),
+            ]
+        );
+    }
+
+    #[test]
+    fn blocks_with_paths_become_files_and_edits() {
+        let hunk = |old: &str, new: &str| Hunk {
+            old: old.to_owned(),
+            new: new.to_owned(),
+        };
+        let (path, text) = ("a.ts".to_owned(), "  b\n".to_owned());
+        let hunks = vec![hunk("c\n\nd\n", "c\n\ne\n"), hunk("f\n", "")];
+        assert_eq!(
+            steps("```ts a.ts\n  b\n```\n```diff a.ts\n c\n\n-d\n+e\n@@\n-f\n```\n"),
+            [
+                (
+                    1,
+                    Step::File {
+                        path: path.clone(),
+                        text
+                    }
+                ),
+                (4, Step::Diff { path, hunks })
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! A reader's terminal: a temporary directory, and the nodes that were started from it.
+//! A reader's terminal: a temporary directory, and the servers that were started from it.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -11,9 +11,11 @@ use super::output::ChangeIds;
 
 const DEFAULT_HTTP: &str = "127.0.0.1:7070";
 const DEFAULT_PEER: &str = "127.0.0.1:7071";
+const DEFAULT_RECEIVER: &str = "127.0.0.1:9000";
 const ANY_PORT: &str = "127.0.0.1:0";
+const KEPT_VARIABLES: [&str; 2] = ["NODE_EXTRA_CA_CERTS", "SEACHANGE_CODE_CACHE"];
 
-/// Runs commands on free ports in place of the documented ones. Dropping it kills its nodes and deletes its directory.
+/// Runs commands on free ports in place of the documented ones. Dropping it kills its servers and deletes its directory.
 pub struct Session {
     binaries: PathBuf,
     home: PathBuf,
@@ -22,6 +24,9 @@ pub struct Session {
     /// The HTTP and peer addresses of the first node. Until it has started, they cannot be connected to.
     http: String,
     peer: String,
+    /// The server that receives an application's calls, and its address.
+    receiver: Option<Child>,
+    receiver_address: String,
     change_ids: ChangeIds,
 }
 
@@ -43,12 +48,20 @@ impl Session {
             nodes: Vec::new(),
             http: ANY_PORT.to_owned(),
             peer: ANY_PORT.to_owned(),
+            receiver: None,
+            receiver_address: ANY_PORT.to_owned(),
             change_ids: ChangeIds::default(),
         })
     }
 
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Writes a file in the current directory.
+    pub fn write(&self, path: &str, text: &str) -> anyhow::Result<()> {
+        let text = text.replace(DEFAULT_RECEIVER, &self.receiver_address);
+        fs::write(self.directory.join(path), text).with_context(|| format!("cannot write {path}"))
     }
 
     /// Runs a command, which must succeed and print the `expected` lines, if any are given.
@@ -59,10 +72,13 @@ impl Session {
         }
         let output = if command.starts_with("seachange serve") {
             self.start_node(command)?
+        } else if command.starts_with("node ") {
+            self.start_receiver(command)?
         } else {
             self.run_client(command)?
         };
         let output = output
+            .replace(&self.receiver_address, DEFAULT_RECEIVER)
             .replace(&self.http, DEFAULT_HTTP)
             .replace(&self.peer, DEFAULT_PEER);
         let lines: Vec<&str> = output.lines().collect();
@@ -89,6 +105,18 @@ impl Session {
         Ok(output)
     }
 
+    /// Starts a script that listens on the port in `PORT`, and returns its first line, which must contain its address.
+    fn start_receiver(&mut self, command: &str) -> anyhow::Result<String> {
+        ensure!(self.receiver.is_none(), "a receiver is already running");
+        let receiver = self.shell(command).env("PORT", "0").stdout(Stdio::piped()).spawn()?;
+        let line = first_line(self.receiver.insert(receiver))?;
+        let address = line.split_whitespace().find(|word| word.starts_with("127.0.0.1:"));
+        self.receiver_address = address
+            .with_context(|| format!("`{command}` printed no address"))?
+            .to_owned();
+        Ok(line)
+    }
+
     /// Starts a node, and returns the line that it prints once it serves.
     fn start_node(&mut self, command: &str) -> anyhow::Result<String> {
         let words = command.split(' ').map(|word| match word {
@@ -100,13 +128,9 @@ impl Session {
         let mut node = self.shell(&words.collect::<Vec<_>>().join(" "));
         node.env("SEACHANGE_HTTP", ANY_PORT).env("SEACHANGE_PEER", ANY_PORT);
         let mut node = node.stdout(Stdio::piped()).stderr(File::create(&log)?).spawn()?;
-        let mut line = String::new();
-        let read = node
-            .stdout
-            .as_mut()
-            .map(|stdout| BufReader::new(stdout).read_line(&mut line));
+        let line = first_line(&mut node);
         self.nodes.push(node);
-        read.transpose()?;
+        let line = line?;
         let mut addresses = line
             .split([' ', ',', '\n'])
             .filter(|word| word.starts_with("127.0.0.1:"));
@@ -129,17 +153,31 @@ impl Session {
             .args(["-c", &format!("exec {command}")])
             .current_dir(&self.directory);
         shell.env_clear().env("HOME", &self.home).stdin(Stdio::null());
+        // npm uses the user's registry and cache, and nodes use the shared cache of compiled modules.
+        if let Some(home) = std::env::home_dir() {
+            shell.env("npm_config_userconfig", home.join(".npmrc"));
+            shell.env("npm_config_cache", home.join(".npm"));
+        }
+        let is_kept = |name: &str| name.to_lowercase().starts_with("npm_config_") || KEPT_VARIABLES.contains(&name);
+        shell.envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_kept)));
         shell.env("PATH", format!("{}:{path}", self.binaries.display()));
         shell
     }
 }
 
+fn first_line(server: &mut Child) -> anyhow::Result<String> {
+    let mut line = String::new();
+    let stdout = server.stdout.as_mut().context("the server has no output")?;
+    BufReader::new(stdout).read_line(&mut line)?;
+    Ok(line)
+}
+
 impl Drop for Session {
     fn drop(&mut self) {
         // An error here must not hide the result of the examples.
-        for node in &mut self.nodes {
-            let _ = node.kill();
-            let _ = node.wait();
+        for server in self.nodes.iter_mut().chain(&mut self.receiver) {
+            let _ = server.kill();
+            let _ = server.wait();
         }
         let _ = fs::remove_dir_all(&self.home);
     }

@@ -1,0 +1,93 @@
+//! Builds and checks the TypeScript SDK in `sdk/typescript`.
+
+mod runtime;
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, bail, ensure};
+
+use crate::clients::{install_node_tools, node_tool};
+use crate::peers::run_checked;
+use crate::prerequisites::skip;
+use crate::repository;
+
+const SDK: &str = "sdk/typescript";
+const LEDGER: &str = "sdk/typescript/examples/ledger";
+const TEMPLATE: &str = "crates/seachange/templates/typescript/src";
+
+/// Runs all checks, rebuilds the committed modules, or runs the benchmark.
+pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
+    match arguments {
+        [] => check(root),
+        [flag] if flag == "--build" => {
+            runtime::build(root)?;
+            install_node_tools(root)?;
+            build_ledger(root, &root.join(LEDGER))
+        }
+        [task, flags @ ..] if task == "bench" => {
+            install_node_tools(root)?;
+            let mut benchmark = tsx(root, SDK);
+            let binary = std::env::var_os("SEACHANGE").unwrap_or_else(|| root.join("target/release/seachange").into());
+            benchmark.env("SEACHANGE", std::path::absolute(binary)?);
+            run_checked(benchmark.arg("tests/benchmark.ts").args(flags), "the benchmark")
+        }
+        _ => bail!("usage: cargo xtask typescript [--build | bench [NODES [SECONDS [ROUNDS]]]]"),
+    }
+}
+
+fn check(root: &Path) -> anyhow::Result<()> {
+    runtime::check(root)?;
+    if let Err(reason) = install_node_tools(root) {
+        return skip("typescript", format!("cannot install the tools: {reason:#}"));
+    }
+    let mut tests = tsx(root, SDK);
+    let files = repository::files(&root.join(SDK))?.into_iter();
+    tests.args(["--test", "--test-reporter=spec"]);
+    tests.args(files.filter(|file| file.ends_with(".test.ts")));
+    // The node under test compiles on one core, so the linters run meanwhile.
+    let mut tests = tests.spawn().context("cannot run tsx")?;
+    let linted = lint(root).and_then(|()| check_ledger(root));
+    let status = tests.wait()?;
+    ensure!(status.success(), "the tests of the TypeScript SDK failed ({status})");
+    linted
+}
+
+/// Returns a command that runs TypeScript in a directory. The SDK finds esbuild among the console's packages.
+fn tsx(root: &Path, directory: &str) -> Command {
+    let mut tsx = node_tool(root, "tsx");
+    tsx.current_dir(root.join(directory));
+    tsx.env("NODE_PATH", root.join("console/node_modules"));
+    tsx
+}
+
+fn lint(root: &Path) -> anyhow::Result<()> {
+    run_checked(node_tool(root, "tsc").args(["--project", SDK]), "tsc")?;
+    let sources = ["src", "tests", "examples/ledger/src"].map(|directory| format!("{SDK}/{directory}"));
+    let mut eslint = node_tool(root, "eslint");
+    eslint.args(["--max-warnings", "0", "--config", &format!("{SDK}/eslint.config.js")]);
+    run_checked(eslint.args(&sources).arg(TEMPLATE), "ESLint")?;
+    let mut prettier = node_tool(root, "prettier");
+    prettier.args(["--check", "--config", &format!("{SDK}/.prettierrc.json")]);
+    run_checked(prettier.args(&sources).arg(TEMPLATE), "Prettier")
+}
+
+fn build_ledger(root: &Path, output: &Path) -> anyhow::Result<()> {
+    let mut build = tsx(root, LEDGER);
+    build.args(["../../src/build/main.ts", "src/app.ts"]).arg(output);
+    run_checked(&mut build, "building the TypeScript ledger")
+}
+
+/// Compares the committed ledger, which the demo embeds, with a fresh build.
+fn check_ledger(root: &Path) -> anyhow::Result<()> {
+    let fresh = root.join("target/typescript/ledger");
+    build_ledger(root, &fresh)?;
+    for file in repository::files(&fresh)? {
+        ensure!(
+            fs::read(root.join(LEDGER).join(&file)).ok() == Some(fs::read(fresh.join(&file))?),
+            "{LEDGER}/{file} does not match its sources: run `cargo xtask typescript --build`"
+        );
+    }
+    Ok(())
+}
