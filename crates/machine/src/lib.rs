@@ -129,6 +129,7 @@ pub use tables::feeds::RowChange;
 pub use tables::indexes::{name_of, next_drop, next_fill};
 pub use tables::model::feeds::{Feed, Feeds, SwitchFeed, feed_of};
 pub use tables::model::indexes::bounds::{covers, row_key};
+pub use tables::model::indexes::field_value::FieldValue;
 pub use tables::model::indexes::{DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex};
 pub use tables::model::moves::{
     Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove,

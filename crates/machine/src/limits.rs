@@ -90,6 +90,10 @@ pub const INDEX_FIELDS_MAX: usize = 4;
 pub const INDEXED_TEXT_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// The maximum number of digits in a number that an index can order, excluding leading and trailing zeros.
 pub const INDEXED_DIGITS_MAX: usize = 255;
+/// The maximum number of distinct elements that one row can have in an index over array elements.
+pub const INDEXED_ELEMENTS_MAX: usize = 1000;
+/// The maximum total size of the indexed values of those elements. The index's other fields count once for each element.
+pub const INDEXED_ELEMENTS_BYTES_MAX: usize = 512 << 10;
 /// The maximum size of a version's contract, which consists mostly of programs.
 pub const CONTRACT_BYTES_MAX: usize = 64 << 10;
 /// The maximum length of the chain of upcasts that converts a command to an accepted version.

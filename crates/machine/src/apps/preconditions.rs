@@ -306,6 +306,26 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     Err(refused("version_reused", reason))
 }
 
+/// Refuses a new index whose wildcard would select no elements. An index that an earlier level accepted can remain.
+fn check_wildcards(catalog: &Catalog, name: &str, indexes: &[crate::TableIndex]) -> Result<(), Decision> {
+    let active = catalog.active_version(name);
+    let active = active.and_then(|version| catalog.contract(name, version.manifest.version));
+    let mut new = indexes
+        .iter()
+        .filter(|index| active.is_none_or(|active| !active.indexes.contains(index)));
+    match new.find(|index| index.has_unsupported_wildcard()) {
+        Some(index) if catalog.has(Feature::ElementIndexes) => {
+            let reason = format!(
+                "index {:?} of table {}: an index over array elements cannot be unique, and only one of its fields can \
+                 contain `*`",
+                index.name, index.table
+            );
+            Err(refused("manifest_invalid", reason))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Checks that the contract is consistent with the manifest and the level, and that the transform application is
 /// installed if it is needed.
 fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
@@ -328,6 +348,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         );
         return Err(refused("level_too_low", reason));
     }
+    check_wildcards(catalog, &plan.manifest.application, &contract.indexes)?;
     let runs = |version: &ApplicationVersion| version.manifest.queries.iter().any(|query| query == TRANSFORM);
     if contract.programs().next().is_some() && !catalog.active_version(TRANSFORM).is_some_and(runs) {
         let reason = format!(

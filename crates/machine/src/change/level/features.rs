@@ -96,6 +96,8 @@ features! {
     InternalCommands 3 "clients can send every command that timers can run";
     /// Unique indexes also compare arrays, objects, and long strings and numbers.
     UniqueValues 3 "a unique index accepts duplicate arrays, objects and strings over 1 KiB";
+    /// A `*` in an indexed field selects every element of an array.
+    ElementIndexes 3 "the elements of an array cannot be indexed";
     /// A revert reports the rows of a split table that it restores with a part missing.
     PartialRows 3
         "reverting a table split restores a partial document, without a warning, if a row was deleted from only one \

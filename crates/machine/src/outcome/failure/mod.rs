@@ -414,6 +414,8 @@ pub enum Oversize {
     Effects,
     /// The application's reply.
     Reply { bytes: u64 },
+    /// The elements of a row in an index over array elements.
+    Elements,
 }
 variants!(Oversize {
     1 Key { bytes },
@@ -421,6 +423,7 @@ variants!(Oversize {
     3 Event { bytes },
     4 Effects {},
     5 Reply { bytes },
+    6 Elements {},
 });
 
 impl Oversize {

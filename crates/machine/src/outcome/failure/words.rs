@@ -203,6 +203,12 @@ impl Display for Oversize {
                     limits::EFFECTS_BYTES_MAX
                 )
             }
+            Oversize::Elements => write!(
+                formatter,
+                "an indexed array has more than {} distinct elements, or their index entries exceed {} bytes",
+                limits::INDEXED_ELEMENTS_MAX,
+                limits::INDEXED_ELEMENTS_BYTES_MAX
+            ),
             Oversize::Reply { bytes } => write!(
                 formatter,
                 "the application's answer has {bytes} bytes and the limit is {}: answer with less, or in parts",

@@ -31,14 +31,17 @@ pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> 
 }
 
 /// Schedules a rescan of the indexes that levels below 3 may have left incomplete. At those levels, a unique index
-/// stores no fingerprints, and any index loses a row if a command changes only that row's expiry time.
+/// stores no fingerprints, a wildcard selects no elements, and any index loses a row if a command changes only that row's
+/// expiry time.
 pub(crate) fn rescan_incomplete(catalog: &mut Catalog, time: TimeMs) {
     let indexes = catalog
         .indexes
         .values_mut()
         .flat_map(|indexes| indexes.stored.values_mut());
     indexes
-        .filter(|index| index.spec.unique || catalog.expiring.contains(&index.rows_of))
+        .filter(|index| {
+            index.spec.unique || index.spec.element_field().is_some() || catalog.expiring.contains(&index.rows_of)
+        })
         .for_each(|index| index.rescan(time));
 }
 
@@ -99,10 +102,18 @@ impl Machine {
                 format!("the index batch for {name} is stale: the backfill has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
-        let found = next_rows(&*world.txn, stored.rows_of, &fill.after, fill.rows)?;
+        let mut found = next_rows(&*world.txn, stored.rows_of, &fill.after, fill.rows)?;
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        let has_elements = catalog.has(Feature::ElementIndexes) && stored.spec.element_field().is_some();
+        let mut indexed = 0;
         for (key, row) in &found.rows {
+            // The entries of a row's elements can be many times as large as the row.
+            if has_elements && context.written_bytes() >= limits::CONVERT_BYTES_MAX {
+                found.more = true;
+                break;
+            }
+            indexed += 1;
             let listed = context.index_row(fill.index, stored, key, Some(row));
             match listed.and_then(|()| context.sample_duplicate(fill.index, stored, key)) {
                 Ok(()) => {}
@@ -114,6 +125,7 @@ impl Machine {
                 Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
             }
         }
+        found.rows.truncate(indexed);
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
         self.commit_indexing(name, indexing, effects, world)?;

@@ -2,7 +2,8 @@
 //!
 //! A version declares its indexes. Each index is stored in its own table, which only the host writes. The table has two
 //! entries for each row: one keyed by the indexed values, for scans, and one keyed by the row's key, so that the first
-//! can be removed without reading the old document. The command that writes a row also updates its indexes
+//! can be removed without reading the old document. An index over array elements has one entry of the first kind for
+//! each distinct element. The command that writes a row also updates its indexes
 //! (`command::context`). The indexes of an upcoming version are backfilled before its switch (`backfill.rs`), while the
 //! active version keeps serving.
 

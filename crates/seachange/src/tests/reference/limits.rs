@@ -25,6 +25,14 @@ fn limits_page_matches_constants() {
             format!("{}, {}", limits::INDEXES_OF_TABLE_MAX, limits::INDEX_FIELDS_MAX),
         ),
         ("text in an index", size(limits::INDEXED_TEXT_BYTES_MAX)),
+        (
+            "distinct array elements of a row in an index, size of their entries",
+            format!(
+                "{}, {}",
+                limits::INDEXED_ELEMENTS_MAX,
+                size(limits::INDEXED_ELEMENTS_BYTES_MAX)
+            ),
+        ),
     ];
     let (fuel, depth) = (
         in_units(limits::FUEL_MAX, &[(" million", 1_000_000)]),

@@ -1,5 +1,6 @@
 //! Tests of maintaining, backfilling and dropping secondary indexes.
 
+mod elements;
 mod unique;
 
 use proptest::prelude::*;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use super::moves::PartChange;
+use crate::outcome::failure::Oversize;
 use crate::tables::model::indexes::bounds::{position_of, range};
 use crate::tables::model::indexes::listing::{Listing, ViolationDelta};
 use crate::tables::model::json::quoted;
@@ -190,9 +191,26 @@ impl<'a> CommandContext<'a> {
         self.effects.writes.insert(id, key, row);
     }
 
+    /// Adds or removes the entries of a row in an index over array elements.
+    #[cold]
+    fn write_elements(&mut self, id: TableId, key: &[u8], listing: &Listing, is_present: bool) {
+        for (entry, length) in listing.element_entries(key) {
+            self.write_index(id, &entry, is_present.then_some(length));
+        }
+    }
+
+    /// Returns the number of bytes that the command or backfill has written so far.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.effects.bytes
+    }
+
     fn remove_entry(&mut self, id: TableId, index: &StoredIndex, key: &[u8], before: &Listing) -> Result<(), Misuse> {
         if before.is_unconvertible() {
             self.index_delta(id).failed -= 1;
+            return Ok(());
+        }
+        if before.has_elements() {
+            self.write_elements(id, key, before, false);
             return Ok(());
         }
         self.write_index(id, &before.value_key(key), None);
@@ -220,6 +238,10 @@ impl<'a> CommandContext<'a> {
             });
             return Ok(());
         }
+        if now.has_elements() {
+            self.write_elements(id, key, now, true);
+            return Ok(());
+        }
         if index.spec.unique {
             self.claim_value(id, index, key, now)?;
         }
@@ -230,28 +252,49 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Returns a row's index entry. If the row cannot be converted to the index's shape and the index is not enforced
-    /// yet, returns a failure marker and the reason instead of an error.
+    /// Returns a row's index entry. If the row cannot be indexed and the index is not enforced yet, returns a failure
+    /// marker and the reason instead of an error.
     fn listing(&mut self, index: &StoredIndex, key: &[u8], row: &Row) -> Result<(Listing, Option<String>), Misuse> {
-        let has_fingerprint = index.spec.unique && self.has_fingerprints();
-        let listing_of = |spec, document: &[u8]| {
-            if has_fingerprint {
-                Listing::fingerprinted(spec, document)
-            } else {
-                Listing::of(spec, document)
+        let listing = if row.shape == index.shape {
+            self.listing_of(index, &row.document)
+        } else {
+            let table = index.spec.table.as_str();
+            let reader = self.reader_of(table, index.shape).unwrap_or(self.tables.version);
+            match self.convert(reader, table, key, &row.document, row.shape, index.shape) {
+                Ok(document) => self.listing_of(index, &document),
+                Err(misuse) => return self.unlisted(index, misuse),
             }
         };
-        if row.shape == index.shape {
-            return Ok((listing_of(&index.spec, &row.document), None));
+        match listing {
+            Some(listing) => Ok((listing, None)),
+            None => self.unlisted(index, Misuse::Failed(Oversize::Elements.failure())),
         }
-        let table = index.spec.table.as_str();
-        let reader = self.reader_of(table, index.shape).unwrap_or(self.tables.version);
-        match self.convert(reader, table, key, &row.document, row.shape, index.shape) {
-            Ok(document) => Ok((listing_of(&index.spec, &document), None)),
-            Err(Misuse::Failed(failure)) if index.pending_change.is_some() || !self.is_enforced(index) => {
+    }
+
+    /// Returns the listing of a document that is in the index's shape, or `None` if it has too many elements.
+    #[inline]
+    fn listing_of(&self, index: &StoredIndex, document: &[u8]) -> Option<Listing> {
+        if index.spec.unique && self.has_fingerprints() {
+            return Some(Listing::fingerprinted(&index.spec, document));
+        }
+        let listing = Listing::of(&index.spec, document);
+        // A wildcard that meets an array selects no single value, so an exact listing has no elements.
+        if listing.is_exact() || !self.tables.catalog.has(Feature::ElementIndexes) {
+            return Some(listing);
+        }
+        match index.spec.element_field() {
+            Some(field) => Listing::of_elements(&index.spec, field, document),
+            None => Some(listing),
+        }
+    }
+
+    #[cold]
+    fn unlisted(&self, index: &StoredIndex, misuse: Misuse) -> Result<(Listing, Option<String>), Misuse> {
+        match misuse {
+            Misuse::Failed(failure) if index.pending_change.is_some() || !self.is_enforced(index) => {
                 Ok((Listing::unconvertible(), Some(failure.to_string())))
             }
-            Err(misuse) => Err(misuse),
+            misuse => Err(misuse),
         }
     }
 

@@ -33,7 +33,7 @@ pub fn row_key(position: &[u8]) -> &[u8] {
     parts(position).map_or(&[], |(_, key)| key)
 }
 
-fn parts(position: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn parts(position: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = position.split_first_chunk()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }
@@ -46,7 +46,7 @@ pub fn covers(bounds: &[u8], at: &[u8]) -> Option<bool> {
     Some(wanted.contains(&by_values(values, key)))
 }
 
-fn by_values(values: &[u8], key: &[u8]) -> Vec<u8> {
+pub(super) fn by_values(values: &[u8], key: &[u8]) -> Vec<u8> {
     [&[BY_VALUES], values, key].concat()
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn range(start: &[u8], end: Option<&[u8]>, fields: usize) -> Option<R
     Some(side(start)?.start..side(end.unwrap_or_default())?.end)
 }
 
-fn parse_bounds(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
+pub(super) fn parse_bounds(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
     let mut provided = [None; 4];
     let mut members = Items::of(object);
     for member in &mut members {

@@ -27,7 +27,7 @@ pub(super) fn of(values: &[&[u8]]) -> Digest {
 
 /// Appends the canonical encoding of a value. This takes one pass and no recursion, because documents can be nested to
 /// any depth.
-fn encode(mut text: &[u8], out: &mut Vec<u8>) {
+pub(super) fn encode(mut text: &[u8], out: &mut Vec<u8>) {
     // For each open container: `None` for an array, and for an object the position of its first member in `members`.
     let mut open: Vec<Option<usize>> = Vec::new();
     // The offsets in `out` at which the members of open objects start.

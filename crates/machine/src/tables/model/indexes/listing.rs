@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::bounds::BY_VALUES;
-use super::{RowViolation, StoredIndex, TableIndex, fingerprint, values};
+use super::{RowViolation, StoredIndex, TableIndex, elements, fingerprint, values};
 use crate::tables::model::json;
 use crate::{Digest, TimeMs, limits};
 
@@ -24,6 +24,8 @@ const EXACT: u8 = 2;
 /// Tag of a row in a unique index whose values do not fit in a key. The fingerprint of the values follows the encoded
 /// values.
 const FINGERPRINTED: u8 = 3;
+/// Tag of a row in an index over array elements. The encoded values of each entry follow, each after its 16-bit length.
+const ELEMENTS: u8 = 4;
 /// Initial capacity of a listing, which avoids a reallocation for a number or a short string.
 const TYPICAL_BYTES: usize = 24;
 
@@ -59,6 +61,32 @@ impl Listing {
                 .concat()
                 .into(),
         )
+    }
+
+    /// Builds the listing of a document in an index over array elements. Returns `None` if it has too many.
+    pub(crate) fn of_elements(index: &TableIndex, element_field: usize, document: &[u8]) -> Option<Listing> {
+        let mut bytes = vec![ELEMENTS];
+        for values in elements::entries(index, element_field, document)? {
+            bytes.extend_from_slice(&u16::try_from(values.len()).ok()?.to_be_bytes());
+            bytes.extend_from_slice(&values);
+        }
+        Some(Listing(bytes.into()))
+    }
+
+    #[inline]
+    pub(crate) fn has_elements(&self) -> bool {
+        self.0.first() == Some(&ELEMENTS)
+    }
+
+    /// Returns the key and the document of each index entry of `row`. The listing must have elements.
+    pub(crate) fn element_entries(&self, row: &[u8]) -> impl Iterator<Item = (Vec<u8>, Bytes)> {
+        let mut rest = self.0.get(1..).unwrap_or_default();
+        std::iter::from_fn(move || {
+            let (length, tail) = rest.split_first_chunk()?;
+            let (values, tail) = tail.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+            rest = tail;
+            Some((index_key(BY_VALUES, values, row), Bytes::copy_from_slice(length)))
+        })
     }
 
     /// Returns the listing of a row that cannot be converted to the index's shape.

@@ -1,6 +1,8 @@
 //! The declaration and state of a secondary index, and the entries that fill and drop it.
 
 pub(crate) mod bounds;
+mod elements;
+pub(crate) mod field_value;
 mod fingerprint;
 pub(crate) mod listing;
 mod values;
@@ -53,7 +55,8 @@ pub struct StoredIndex {
     pub done: Option<TimeMs>,
     /// For a unique index, the number of rows that have the same values as another row.
     pub duplicates: u64,
-    /// The number of rows that cannot be converted to the index's shape, and are therefore not indexed.
+    /// The number of rows that are not indexed, because they cannot be converted to the index's shape or have too many
+    /// elements.
     pub failed: u64,
     /// Examples of duplicate and failed rows.
     pub samples: Vec<RowViolation>,
@@ -286,11 +289,7 @@ impl fmt::Display for PendingIndex {
             "has the same values as another row",
             "have the same values as other rows",
         );
-        let failed = describe_rows(
-            self.failed,
-            "cannot be converted to the table's shape",
-            "cannot be converted to the table's shape",
-        );
+        let failed = describe_rows(self.failed, "cannot be indexed", "cannot be indexed");
         let unique = if equal.is_some() { "unique " } else { "" };
         let kinds: Vec<String> = equal.into_iter().chain(failed).collect();
         write!(
