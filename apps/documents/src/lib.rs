@@ -7,13 +7,14 @@
 mod dropped;
 mod duplicate_keys;
 mod expiry;
+mod json;
 mod merge;
 mod misfits;
 mod page;
+mod patch;
 mod rules;
 mod schema;
 mod stored;
-mod strict;
 mod versions;
 mod write;
 

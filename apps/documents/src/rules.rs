@@ -2,7 +2,7 @@
 
 use sdk::{Context, Refusal};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::stored::check_name;
 
@@ -10,8 +10,8 @@ use crate::stored::check_name;
 #[derive(Debug, Default, Deserialize)]
 pub struct Rules {
     /// The JSON Schema that documents must satisfy.
-    #[serde(default, deserialize_with = "crate::strict::optional_value")]
-    pub schema: Option<Value>,
+    #[serde(default)]
+    pub schema: Option<Box<RawValue>>,
     /// The number of earlier versions to retain for each document.
     #[serde(default)]
     pub versions: Option<u64>,

@@ -1,13 +1,15 @@
 //! Writing a single document.
 
 use sdk::{Blob, Context, Refusal};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::merge::merged;
+use crate::patch::patched;
 use crate::rules::Rules;
+use crate::schema::{self, Validator};
 use crate::stored::{KEY_BYTES_MAX, Stored, keep};
-use crate::{duplicate_keys, expiry, schema, strict, versions};
+use crate::{duplicate_keys, expiry, versions};
 
 /// The total size of the documents that one call scans for duplicate keys. Scanning more than twice as much can exhaust
 /// its fuel, which would make the largest documents impossible to replace. The document routes check documents of every
@@ -26,7 +28,7 @@ pub struct Write {
     /// The kind of write.
     how: How,
     /// The document, or the patch.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "present")]
     document: Option<Box<RawValue>>,
     /// The file, if the value is not JSON.
     #[serde(default)]
@@ -39,6 +41,11 @@ pub struct Write {
     expires_at_ms: Option<u64>,
 }
 
+/// Deserializes an optional member whose value can be `null`.
+pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum How {
@@ -48,6 +55,8 @@ enum How {
     Replace,
     /// Applies a merge patch.
     Merge,
+    /// Applies a JSON Patch.
+    Patch,
     /// Deletes the document.
     Delete,
 }
@@ -64,38 +73,47 @@ pub struct Written {
 }
 
 /// Applies writes in order. A collection's rules are parsed once for consecutive writes to it.
-pub fn apply_all(context: &mut Context<'_>, writes: Vec<Write>) -> Result<Vec<Written>, Refusal> {
+pub fn apply_all(context: &mut Context<'_>, mut writes: Vec<Write>) -> Result<Vec<Written>, Refusal> {
     let mut written = Vec::with_capacity(writes.len());
-    let (mut collection, mut rules) = (String::new(), Rules::default());
-    let (mut is_indexed, mut scanned_bytes) = (false, 0);
-    for write in writes {
-        if write.collection != collection {
-            collection.clone_from(&write.collection);
-            rules = Rules::of(context, &collection)?;
-            is_indexed = context.config(&format!("/indexed/{collection}"))? == Some(true);
-        }
+    let mut scanned_bytes = 0;
+    for writes in writes.chunk_by_mut(|one, next| one.collection == next.collection) {
+        let collection = writes[0].collection.clone();
+        let rules = Rules::of(context, &collection)?;
+        let is_indexed = context.config(&format!("/indexed/{collection}"))? == Some(true);
         if rules.is_dropped {
             return Err(Refusal::coded(
                 "dropped",
                 format!("collection {collection} was dropped"),
             ));
         }
-        // Schema validation finds duplicate keys itself.
-        let document = write.document.as_ref().filter(|_| is_indexed && rules.schema.is_none());
-        let document = document.filter(|document| scanned_bytes + document.get().len() <= SCANNED_BYTES_MAX);
-        scanned_bytes += document.map_or(0, |document| document.get().len());
-        if document.is_some_and(|document| duplicate_keys::has_any(document.get())) {
-            return Err(invalid(
-                "an object has a duplicate key, which a collection with an index does not accept: send each key once",
-            ));
+        let has_documents = writes.iter().any(|write| write.document.is_some());
+        let schema = rules.schema.as_ref().filter(|_| has_documents);
+        let schema = schema.map(|schema| schema::parse(schema.get())).transpose()?;
+        let mut validator = schema.as_ref().map(Validator::new);
+        for write in writes {
+            // Schema validation finds duplicate keys itself.
+            let document = write.document.as_ref().filter(|_| is_indexed && rules.schema.is_none());
+            let document = document.filter(|document| scanned_bytes + document.get().len() <= SCANNED_BYTES_MAX);
+            scanned_bytes += document.map_or(0, |document| document.get().len());
+            if document.is_some_and(|document| duplicate_keys::has_any(document.get())) {
+                return Err(invalid(
+                    "an object has a duplicate key, which a collection with an index does not accept: send each key once",
+                ));
+            }
+            written.push(write.apply(context, &collection, &rules, validator.as_mut())?);
         }
-        written.push(write.apply(context, &collection, &rules)?);
     }
     Ok(written)
 }
 
 impl Write {
-    fn apply(mut self, context: &mut Context<'_>, collection: &str, rules: &Rules) -> Result<Written, Refusal> {
+    fn apply(
+        &mut self,
+        context: &mut Context<'_>,
+        collection: &str,
+        rules: &Rules,
+        validator: Option<&mut Validator<'_>>,
+    ) -> Result<Written, Refusal> {
         let id = match self.id.take() {
             Some(id) if !id.is_empty() => id,
             Some(_) => return Err(invalid("its id is empty")),
@@ -123,16 +141,8 @@ impl Write {
                 "the id must have at most {KEY_BYTES_MAX} bytes and no NUL character"
             )));
         }
-        let document = self.document(before.as_ref(), rules)?;
-        let explicit = match (self.expires_at_ms, &before) {
-            (Some(at_ms), _) => Some(expiry::check_explicit(at_ms)?),
-            // A patch changes only the fields that it names, so it preserves an explicit expiry time.
-            (None, Some(before)) if self.how == How::Merge => {
-                let current = context.table::<Stored>(collection).expires_at(&id);
-                current.filter(|at_ms| expiry::is_explicit(context, collection, rules, before, *at_ms))
-            }
-            (None, _) => None,
-        };
+        let document = self.document(before.as_ref(), validator)?;
+        let explicit = self.explicit_expiry(context, &id, rules, before.as_ref())?;
         let version = match before {
             Some(mut before) => {
                 let version = before.version + 1;
@@ -148,7 +158,7 @@ impl Write {
             etag: format!("{:016x}", context.random()),
             changed_ms: context.time_ms(),
             document,
-            value: self.value,
+            value: self.value.take(),
             explicit_expiry_ms: explicit,
             expire_after_ms: rules.expire_after_ms.filter(|_| explicit.is_none()),
             successor: None,
@@ -183,7 +193,7 @@ impl Write {
                 let why = format!("there is a document {id} in {collection} already");
                 Err(Refusal::coded("exists", why))
             }
-            (How::Merge | How::Delete, None) => {
+            (How::Merge | How::Patch | How::Delete, None) => {
                 let why = format!("there is no document {id} in {collection}");
                 Err(Refusal::coded("unknown_document", why))
             }
@@ -191,26 +201,49 @@ impl Write {
         }
     }
 
+    /// Returns the expiry time that the client has set for the document, if any.
+    fn explicit_expiry(
+        &self,
+        context: &mut Context<'_>,
+        id: &str,
+        rules: &Rules,
+        before: Option<&Stored>,
+    ) -> Result<Option<u64>, Refusal> {
+        Ok(match (self.expires_at_ms, before) {
+            (Some(at_ms), _) => Some(expiry::check_explicit(at_ms)?),
+            // A patch changes only the fields that it names, so it preserves an explicit expiry time.
+            (None, Some(before)) if matches!(self.how, How::Merge | How::Patch) => {
+                let current = context.table::<Stored>(&self.collection).expires_at(id);
+                current.filter(|at_ms| expiry::is_explicit(context, &self.collection, rules, before, *at_ms))
+            }
+            (None, _) => None,
+        })
+    }
+
     /// Returns the JSON text to store, after applying any patch and validating the result.
-    fn document(&mut self, before: Option<&Stored>, rules: &Rules) -> Result<String, Refusal> {
+    fn document(&mut self, before: Option<&Stored>, validator: Option<&mut Validator<'_>>) -> Result<String, Refusal> {
         if self.value.is_some() {
             return Ok("null".to_owned());
         }
-        let given = self.document.take().ok_or_else(|| invalid("there is no document"))?;
+        let given = self
+            .document
+            .take()
+            .ok_or_else(|| invalid("the write has no document"))?;
         let document = match (self.how, before) {
-            (How::Merge, Some(before)) if before.value.is_some() => {
+            (How::Merge | How::Patch, Some(before)) if before.value.is_some() => {
                 return Err(invalid("it is no JSON, and cannot be patched"));
             }
-            (How::Merge, before) => {
-                merged(before.map(|before| &*before.document), &given).map_err(|error| invalid(error.to_string()))?
+            (How::Merge, Some(before)) => {
+                let merged = merged(Some(&before.document), &given).map_err(|error| invalid(error.to_string()))?;
+                merged.get().to_owned()
             }
-            _ => given,
+            (How::Patch, Some(before)) => patched(&before.document, given.get())?,
+            _ => given.get().to_owned(),
         };
-        if let Some(schema) = &rules.schema {
-            let parsed = strict::parse(document.get()).map_err(invalid)?;
-            schema::validate(schema, &parsed).map_err(invalid)?;
+        if let Some(validator) = validator {
+            validator.validate(&document).map_err(invalid)?;
         }
-        Ok(document.get().to_owned())
+        Ok(document)
     }
 }
 

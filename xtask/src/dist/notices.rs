@@ -20,8 +20,9 @@ RUST-NOTICES.html. Packages that have the same license text are listed together,
 ";
 
 /// Notices that other tools generate, or that are maintained next to the code, each with its heading.
-const OTHER_NOTICES: [(&str, &str); 3] = [
+const OTHER_NOTICES: [(&str, &str); 4] = [
     ("The web console", "crates/edge/src/console/assets/LICENSES.txt"),
+    ("The module documents.wasm", "apps/documents/NOTICE.md"),
     ("The module transform.wasm", "apps/transform/NOTICE.md"),
     (
         "The runtime of TypeScript applications",

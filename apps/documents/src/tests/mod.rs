@@ -157,7 +157,7 @@ fn misfits_query_lists_schema_violations() {
     let second = ask(first["next"].clone());
     assert_eq!(
         second["misfits"],
-        json!([{"id": "0500", "why": "the document is to be \"number\""}])
+        json!([{"id": "0500", "why": "the document must be of type \"number\""}])
     );
     assert_eq!(second["next"], Value::Null);
 }
@@ -240,4 +240,26 @@ fn clear_deletes_documents_and_history() {
         [Ok(json!(true)), Ok(json!(true)), Ok(json!(false))]
     );
     assert_eq!((host.rows("books").len(), host.rows("history").len()), (0, 0));
+}
+
+#[test]
+fn json_patch_is_validated_and_keeps_expiry() {
+    let mut host = host(&json!({"schema": {"maxItems": 1}}));
+    host.set_time_ms(NOW);
+    let append = json!({"document": [{"op": "add", "path": "/-", "value": 1}]});
+    assert_eq!(code(write(&mut host, "patch", "a", &append)), "unknown_document");
+    write(
+        &mut host,
+        "create",
+        "a",
+        &json!({"document": [], "expires_at_ms": NOW + 1}),
+    )
+    .unwrap();
+    write(&mut host, "patch", "a", &append).unwrap();
+    assert_eq!(code(write(&mut host, "patch", "a", &append)), "invalid_document");
+    let stored: Value = host.document("books", "a").unwrap();
+    assert_eq!(
+        (&stored["document"], &stored["explicit_expiry_ms"]),
+        (&json!([1]), &json!(NOW + 1))
+    );
 }

@@ -13,7 +13,7 @@ pub struct CollectionRules {
     /// The secondary indexes by which documents can be found and listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
-    /// The JSON Schema that documents must match. Regular expressions are not supported.
+    /// The JSON Schema (draft 2020-12) that documents must match. Remote references are not supported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "json::field::optional_value")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
