@@ -17,7 +17,7 @@ use crate::{
 type Step = (&'static str, fn(&Path) -> anyhow::Result<()>);
 
 /// The cheap checks, then the build that all later steps use.
-const FIRST: [Step; 6] = [
+const FIRST: [Step; 7] = [
     ("formatting", |root| run_cargo(root, &["fmt", "--all", "--check"])),
     ("arrows", |root| repository::report("arrows", &arrows::check(root)?)),
     ("tidy", |root| repository::report("tidy", &tidy::check(root)?)),
@@ -26,6 +26,12 @@ const FIRST: [Step; 6] = [
     }),
     ("building the tests", |root| {
         run_cargo(root, &["test", "--workspace", "--no-run", "--quiet"])
+    }),
+    // Every end-to-end test first fills the shared module cache. Without it, each node of the later steps would compile
+    // the built-in modules while a request waits.
+    ("compiling the built-in modules", |root| {
+        let arguments = ["test", "--workspace", "--quiet", "--test", "end_to_end", "json_patch_is_atomic"];
+        run_cargo(root, &arguments)
     }),
     ("counts", |root| counts::run(root, &[])),
 ];
