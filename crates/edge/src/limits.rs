@@ -75,6 +75,8 @@ pub const DOCUMENT_DEPTH_MAX: usize = 100;
 pub const SCHEMA_DEPTH_MAX: usize = 64;
 /// The maximum number of writes in one bulk request.
 pub const BULK_WRITES_MAX: usize = 5000;
+/// The maximum number of conditions in a filter of documents.
+pub const FILTER_CONDITIONS_MAX: usize = 32;
 /// The maximum length of a document's content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// The earliest accepted expiry time of a document, in milliseconds since the Unix epoch. It is in 1973. Read as

@@ -1,4 +1,4 @@
-//! Translation of the messages of the built-in `documents` module, in its current version and that of 0.2.0.
+//! Translation of the messages of the built-in `documents` module of 0.2.0. The current module shares some of them.
 //!
 //! The module's replies are replicated state, so their wording is frozen. A message that is already clear has no
 //! translation. Ids, property names and schema values inside a message come from the user, and are never changed.
@@ -201,21 +201,15 @@ mod tests {
 
     /// Fails if a template is misspelled.
     #[test]
-    fn templates_match_module_sources() {
-        let sources = [
-            include_str!("../../../apps/documents/src/schema.rs"),
-            include_str!("../../../apps/documents/src/write.rs"),
-            include_str!("../../sdk/src/blob.rs"),
-            include_str!("../../sdk/src/json.rs"),
-        ]
-        .concat();
+    fn templates_match_frozen_module() {
+        let sources = String::from_utf8_lossy(include_bytes!("../../../apps/documents/level-2/documents.wasm"));
         for (frozen, _) in [REFUSALS, SCHEMA_ERRORS, VIOLATIONS].concat() {
             // The module inserts these keywords into its format strings.
             let frozen = ["anyOf", "allOf", "$ref, "]
                 .iter()
                 .fold(frozen.to_owned(), |text, keyword| text.replace(keyword, ""));
             for literal in frozen.split(['{', '}']).step_by(2) {
-                assert!(sources.contains(literal), "{literal:?}");
+                assert!(sources.contains(literal.trim_start()), "{literal:?}");
             }
         }
     }

@@ -17,7 +17,7 @@ const BOUNDS_US: [u32; 38] = [
 ];
 
 /// The HTTP routes through which clients read and write data.
-const ROUTES: [&str; 12] = [
+const ROUTES: [&str; 13] = [
     "/v1/apps/{app}/blobs",
     "/v1/apps/{app}/commands",
     "/v1/apps/{app}/commands/{command}",
@@ -27,6 +27,7 @@ const ROUTES: [&str; 12] = [
     "/v1/apps/{app}/tables/{table}/rows/{key}",
     "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}",
     "/v1/collections/{collection}/bulk",
+    "/v1/collections/{collection}/count",
     "/v1/collections/{collection}/documents",
     "/v1/collections/{collection}/documents/{id}",
     "/v1/collections/{collection}/documents/{id}/versions",

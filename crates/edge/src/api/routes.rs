@@ -15,6 +15,7 @@ use crate::apps::{
 };
 use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
+use crate::documents::listing;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
 use crate::kafka::{group_routes, producer_ids, redirect, topic_routes};
@@ -111,7 +112,8 @@ routes! {
     put "/v1/collections/{collection}" => collections::set, SetCollection;
     delete "/v1/collections/{collection}" => collections::drop_one, DropCollection;
     post "/v1/collections/{collection}/bulk" => documents::bulk, WriteDocuments;
-    get "/v1/collections/{collection}/documents" => documents::list, Within(Read, DOCUMENTS, "{collection}");
+    get "/v1/collections/{collection}/count" => listing::count, Within(Read, DOCUMENTS, "{collection}");
+    get "/v1/collections/{collection}/documents" => listing::list, Within(Read, DOCUMENTS, "{collection}");
     post "/v1/collections/{collection}/documents" => documents::create, WriteDocuments;
     get "/v1/collections/{collection}/documents/{id}" => documents::get_one, Within(Read, DOCUMENTS, "{collection}");
     put "/v1/collections/{collection}/documents/{id}" => documents::put_one, WriteDocuments;

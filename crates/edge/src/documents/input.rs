@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use axum::http::{HeaderMap, header};
-use client::wire::{Code, CollectionRules, DocumentHow, DocumentWrite};
+use client::wire::{Code, CollectionRules};
 use machine::limits::KEY_BYTES_MAX;
 
 use super::collections::manifest;
+use super::write_request::{DocumentHow, DocumentWrite};
 use crate::codes::ApiError;
 use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
 use crate::service::Api;

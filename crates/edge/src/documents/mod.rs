@@ -1,58 +1,46 @@
 //! `/v1/collections/{collection}/documents`
 
 pub(crate) mod collections;
+mod filter;
 pub(super) mod input;
+pub(crate) mod listing;
+mod members;
 pub(super) mod preconditions;
 pub(crate) mod service;
 mod versions;
+mod write_request;
 
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, RequestExt};
-use client::wire::{
-    Code, Consistency, DocumentHow, DocumentParameters, DocumentReadParameters, DocumentWrite, DocumentWrites,
-    DocumentWritten, DocumentsParameters,
-};
+use client::wire::{Code, Consistency, DocumentParameters, DocumentReadParameters, DocumentWritten};
 use machine::Index;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use self::collections::APPLICATION;
 use self::service::{DocumentList, Stored, expires_at, missing, read_row};
+use self::write_request::{DocumentHow, DocumentWrite, DocumentWrites};
+use crate::blobs;
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
+use crate::http::headers::JSON_PATCH;
 use crate::http::media::Media;
 use crate::http::{INDEX_HEADER, consistency, media};
 use crate::service::{Api, RequestContext, Written};
-use crate::{blobs, tables};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
 const EXPIRES_HEADER: HeaderName = HeaderName::from_static("seachange-expires-at-ms");
 
 problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::PreconditionFailed, Code::MigrationFailed]);
-problems!(ListProblems: READ, &[Code::UnknownTable, Code::UnknownIndex, Code::MigrationFailed]);
 problems!(WriteProblems: WRITE, CALL, &[
     Code::UnknownApplication, Code::UnknownCommand, Code::UnknownCommandVersion, Code::SessionExpired, Code::SequenceReused,
     Code::UnknownTable, Code::NotFound, Code::RowNotFound, Code::PreconditionFailed, Code::DocumentInvalid,
     Code::DocumentDuplicate, Code::ManifestInvalid, Code::ChangeRefused, Code::ModuleInvalid, Code::ModuleIncomplete,
     Code::ModuleDigestMismatch, Code::ServedElsewhere,
 ]);
-
-impl Parameters for DocumentsParameters {
-    const NAMES: &'static [&'static str] = &[
-        "by",
-        "equals",
-        "prefix",
-        "start",
-        "end",
-        "limit",
-        "reverse",
-        "cursor",
-        "consistency",
-    ];
-}
 
 impl Parameters for DocumentReadParameters {
     const NAMES: &'static [&'static str] = &["version", "consistency"];
@@ -145,28 +133,6 @@ fn show_one(api: Api, index: Index, stored: Stored, headers: &HeaderMap) -> Resu
     Ok((headers, media, body).into_response())
 }
 
-/// List documents
-///
-/// Returns one page of a collection's documents, ordered by id or by the index that `by` names. While `more` is true,
-/// repeat the request with `cursor` set to `next` to get the next page.
-#[utoipa::path(
-    get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
-    params(DocumentsParameters),
-    responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
-)]
-pub(super) async fn list(
-    api: Api,
-    UrlPath(collection): UrlPath<String>,
-    uri: Uri,
-    UrlQuery(parameters): UrlQuery<DocumentsParameters>,
-    headers: HeaderMap,
-) -> Result<Json<DocumentList>, ApiError> {
-    // A list has no ETag, so `If-None-Match` never matches.
-    preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
-    let page = service::list(&api, &collection, tables::range(&uri), parameters);
-    page.await.map(Json)
-}
-
 /// List the versions of a document
 ///
 /// Returns the current document followed by its retained earlier versions, newest first. Without `limit` and `cursor`,
@@ -205,6 +171,7 @@ pub(super) async fn versions(
         documents,
         more: page.next.is_some(),
         next: page.next,
+        warnings: Vec::new(),
     };
     if is_paged || !first.more {
         return Ok(Json(first).into_response());
@@ -272,15 +239,21 @@ pub(super) async fn put_one(
 
 /// Patch a document
 ///
-/// Applies a JSON merge patch (RFC 7396). The patch's members replace those of the document, and null removes a member.
+/// With the content type `application/json-patch+json`, applies all operations of a JSON Patch (RFC 6902), or none of
+/// them. A failed `test` is a failed precondition.
+///
+/// Otherwise, applies a JSON merge patch (RFC 7396). The patch's members replace those of the document, and null removes
+/// a member.
 #[utoipa::path(
     patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
     params(
         DocumentParameters,
         ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
     ),
-    request_body(content = serde_json::Value, description = "The patch.", content_type = "application/merge-patch+json",
-        example = json!({"year": 1965})),
+    request_body(description = "The patch.", content(
+        (serde_json::Value = "application/merge-patch+json", example = json!({"year": 1965})),
+        (serde_json::Value = "application/json-patch+json", example = json!([{"op": "add", "path": "/year", "value": 1965}])),
+    )),
     responses((status = 200, description = "The document was updated.", body = DocumentWritten), WriteProblems),
 )]
 pub(super) async fn patch_one(
@@ -289,7 +262,13 @@ pub(super) async fn patch_one(
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    write_one(&api, &collection, Some(id), DocumentHow::Merge, parameters, request).await
+    let mut declared = request.headers().get_all(header::CONTENT_TYPE).iter();
+    let how = if declared.any(|declared| media::media_type(declared) == JSON_PATCH) {
+        DocumentHow::Patch
+    } else {
+        DocumentHow::Merge
+    };
+    write_one(&api, &collection, Some(id), how, parameters, request).await
 }
 
 /// Delete a document
@@ -334,7 +313,7 @@ pub(super) async fn bulk(
         .buffer_up_to(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
     let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
-    let DocumentWrites { writes } = request.parse_json(form)?;
+    let writes = request.parse_json::<DocumentWrites>(form)?.into_writes();
     input::check_bulk(&writes)?;
     let (index, written) = service::write(&api, &context, &collection, &writes, None).await?;
     Ok(Written::Applied(index, written))
@@ -352,7 +331,7 @@ async fn write_one(
     let headers = request.headers().clone();
     match how {
         DocumentHow::Create => preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?,
-        DocumentHow::Replace | DocumentHow::Merge | DocumentHow::Delete => {
+        DocumentHow::Replace | DocumentHow::Merge | DocumentHow::Patch | DocumentHow::Delete => {
             preconditions::reject_others(&headers, &[header::IF_MATCH])?;
         }
     }
@@ -368,7 +347,9 @@ async fn write_one(
             let upload = blobs::receive(api, APPLICATION, Some(collection), request).await?;
             (None, Some((upload, permit)))
         }
-        DocumentHow::Create | DocumentHow::Replace | DocumentHow::Merge => (Some(read_json(api, request).await?), None),
+        DocumentHow::Create | DocumentHow::Replace | DocumentHow::Merge | DocumentHow::Patch => {
+            (Some(read_json(api, request).await?), None)
+        }
     };
     let write_of_one = DocumentWrite {
         id,

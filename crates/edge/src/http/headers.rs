@@ -16,8 +16,11 @@ use crate::codes::ApiError;
 /// nodes that each consider the other the leader.
 pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
 
-/// The only patch format that `PATCH` routes implement (RFC 7396).
+/// The patch format that every `PATCH` route implements (RFC 7396).
 const MERGE_PATCH: &str = "application/merge-patch+json";
+/// The patch format that only [`DOCUMENT`] implements (RFC 6902).
+pub(crate) const JSON_PATCH: &str = "application/json-patch+json";
+const DOCUMENT: &str = "/v1/collections/{collection}/documents/{id}";
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 
 /// The route that stores any bytes together with their media type, and never interprets them.
@@ -31,7 +34,9 @@ pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> R
     }
     match check_patch_format(route, method, headers) {
         Ok(()) => next.run(request).await,
-        Err(refusal) if *method == Method::PATCH => ([(ACCEPT_PATCH, MERGE_PATCH)], refusal).into_response(),
+        Err(refusal) if *method == Method::PATCH => {
+            ([(ACCEPT_PATCH, patch_formats(route).join(", "))], refusal).into_response()
+        }
         Err(refusal) => refusal.into_response(),
     }
 }
@@ -78,11 +83,21 @@ fn check_range(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     ))
 }
 
+fn patch_formats(route: &str) -> &'static [&'static str] {
+    if route == DOCUMENT {
+        &[MERGE_PATCH, JSON_PATCH]
+    } else {
+        &[MERGE_PATCH]
+    }
+}
+
 fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     for media in headers.get_all(header::CONTENT_TYPE).iter().map(media_type) {
         let advice = match *method {
             // The media type defines what a PATCH does (RFC 5789, section 2), so an unknown `+json` type is not a merge patch.
-            Method::PATCH if media != MERGE_PATCH && !PLAIN_JSON.contains(&media.as_str()) => {
+            Method::PATCH
+                if !patch_formats(route).contains(&media.as_str()) && !PLAIN_JSON.contains(&media.as_str()) =>
+            {
                 "send a JSON merge patch (RFC 7396)"
             }
             Method::PUT | Method::POST if route != BLOBS && is_json_patch_format(&media) => {

@@ -32,7 +32,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::api::{Api, ApiState, Now};
-pub(crate) use self::rows::Scan;
+pub(crate) use self::rows::{Page, Scan};
 use crate::codes::ApiError;
 use crate::http::{INDEX_HEADER, NUMBER_MAX};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;

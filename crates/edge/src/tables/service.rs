@@ -10,7 +10,7 @@ use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::cursor::{self, Range};
 use crate::limits::SCAN_ROWS_DEFAULT;
-use crate::service::{Api, Scan};
+use crate::service::{Api, Page, Scan};
 
 /// Reads one row. Fails with `row_not_found` if it does not exist.
 pub(crate) async fn row(
@@ -37,9 +37,20 @@ pub(crate) async fn scan(
     api: &Api,
     application: &str,
     table: &str,
-    mut range: Range,
+    range: Range,
     parameters: &RowsParameters,
 ) -> Result<Rows, ApiError> {
+    Ok(scan_keys(api, application, table, range, parameters).await?.into_rows())
+}
+
+/// Like [`scan`], but returns the page in its internal form.
+pub(crate) async fn scan_keys(
+    api: &Api,
+    application: &str,
+    table: &str,
+    mut range: Range,
+    parameters: &RowsParameters,
+) -> Result<Page, ApiError> {
     if let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
         range = cursor::remaining_range(cursor, range, parameters.reverse)?;
     }
@@ -48,7 +59,7 @@ pub(crate) async fn scan(
         return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
     }
     let scan = Scan::new(application, plain(table)?, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
-    Ok(api.scan(scan, consistency(parameters.consistency)).await?.into_rows())
+    api.scan(scan, consistency(parameters.consistency)).await
 }
 
 /// Reads one page of rows in the order of a secondary index.
@@ -59,6 +70,22 @@ pub(crate) async fn scan_index(
     index: &str,
     parameters: &IndexRowsParameters,
 ) -> Result<Rows, ApiError> {
+    let page = scan_positions(api, application, table, index, parameters).await?;
+    let mut page = page.into_rows();
+    for row in &mut page.rows {
+        row.key = row.key.slice_ref(row_key(&row.key));
+    }
+    Ok(page)
+}
+
+/// Like [`scan_index`], but the page has each row's position in the index in place of its key.
+pub(crate) async fn scan_positions(
+    api: &Api,
+    application: &str,
+    table: &str,
+    index: &str,
+    parameters: &IndexRowsParameters,
+) -> Result<Page, ApiError> {
     let (start, end) = bounds(parameters)?;
     let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
     if limit == 0 {
@@ -67,7 +94,7 @@ pub(crate) async fn scan_index(
     let (name, range) = (name_of(table, index), Range { start, end: Some(end) });
     let scan = Scan::new(application, &name, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
     let page = api.scan(scan, consistency(parameters.consistency)).await;
-    let page = page.map_err(|error| match error.0.code {
+    page.map_err(|error| match error.0.code {
         // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {
             let detail = &error.0.detail;
@@ -77,12 +104,7 @@ pub(crate) async fn scan_index(
             ))
         }
         _ => error,
-    })?;
-    let mut page = page.into_rows();
-    for row in &mut page.rows {
-        row.key = row.key.slice_ref(row_key(&row.key));
-    }
-    Ok(page)
+    })
 }
 
 /// Returns the expiry time of a row that this node has just read.
@@ -110,7 +132,7 @@ fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), ApiError> 
 }
 
 /// Encodes the parameters as the JSON filter that an index scan expects.
-fn encode_filter(parameters: &IndexRowsParameters) -> String {
+pub(crate) fn encode_filter(parameters: &IndexRowsParameters) -> String {
     let quoted = |text: &String| serde_json::Value::from(text.as_str()).to_string();
     // Pass valid JSON through unchanged, because parsing a number could lose precision.
     let value = |text: &String| match serde_json::from_str::<IgnoredAny>(text) {

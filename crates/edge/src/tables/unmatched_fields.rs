@@ -204,16 +204,25 @@ impl Field<'_> {
     }
 
     fn look_in(&mut self, table: &str, document: &Value) {
-        let has = |pointer: &str| {
-            let mut names = pointer.split('/').skip(1);
-            let found = names.try_fold(document, |value, name| match value {
-                Value::Array(items) if self.is_indexed => items.get(name.parse::<usize>().ok()?),
-                value => value.get(name.replace("~1", "/").replace("~0", "~")),
-            });
-            found.is_some()
-        };
+        let has = |pointer: &str| self.is_in(document, &pointer.split('/').skip(1).collect::<Vec<_>>());
         let is_found = self.wanted_in(table).any(has);
         self.is_found |= is_found;
+    }
+
+    fn is_in(&self, value: &Value, tokens: &[&str]) -> bool {
+        let Some((token, rest)) = tokens.split_first() else {
+            return true;
+        };
+        let child = match value {
+            Value::Array(items) if self.is_indexed && *token == "*" => {
+                return items.iter().any(|item| self.is_in(item, rest));
+            }
+            Value::Array(items) if self.is_indexed => {
+                token.parse().ok().and_then(|position: usize| items.get(position))
+            }
+            value => value.get(token.replace("~1", "/").replace("~0", "~")),
+        };
+        child.is_some_and(|child| self.is_in(child, rest))
     }
 
     fn report(&self, coverage: &BTreeMap<&str, Coverage>) -> Option<Check> {
@@ -284,6 +293,8 @@ mod tests {
             ("/a~1b/c", true, true),
             ("/a.b", true, true),
             ("/tags/0", true, false),
+            ("/tags/*", true, false),
+            ("/tags/*/a", false, false),
             ("/tags/1", false, false),
             ("/a/b", false, false),
         ] {

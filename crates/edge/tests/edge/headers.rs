@@ -36,7 +36,9 @@ fn assert_nothing_was_proposed(served: &TestEdge) {
 async fn foreign_patch_formats_are_rejected() {
     let served = serve(Fake::leading()).await;
     for (method, path) in routes().filter(|(_, path)| *path != "/v1/apps/{app}/blobs") {
+        let is_document = path.contains("/documents/");
         let types: &[&str] = match method {
+            "patch" if is_document => &["application/strategic-merge-patch+json", "application/vnd.api+json"],
             "patch" => &[
                 JSON_PATCH,
                 "application/strategic-merge-patch+json",
@@ -49,7 +51,9 @@ async fn foreign_patch_formats_are_rejected() {
             let response = call(&served, method, path, ("content-type", media)).await;
             assert_eq!(response.status, 415, "{method} {path} {media}");
             let accepted = response.headers.get("accept-patch").map(String::as_str);
-            assert_eq!(accepted, (method == "patch").then_some(MERGE_PATCH));
+            let both = format!("{MERGE_PATCH}, {JSON_PATCH}");
+            let expected = if is_document { &both } else { MERGE_PATCH };
+            assert_eq!(accepted, (method == "patch").then_some(expected));
         }
     }
     assert_nothing_was_proposed(&served);

@@ -52,10 +52,10 @@ pub(super) async fn set_rules(
     let put = |manifest: &mut Manifest| put_collection(manifest, name, rules);
     if !catalog.has(Feature::DocumentsUpgrade) {
         let mut changed = change(api, context, &put).await?;
-        changed.warning = (exists && is_new_rule).then(|| {
+        changed.warnings.extend((exists && is_new_rule).then(|| {
             "existing documents keep their expiry times: recomputing them requires level 3 (seachange level raise)"
                 .to_owned()
-        });
+        }));
         return Ok(changed);
     }
     // The documents of a dropped collection cannot be counted before it is created again.
@@ -94,7 +94,7 @@ pub(super) async fn set_rules(
         change: changed.change.or(restored),
         done: changed.done && wait_for_recomputation(api, name).await?,
         expiry: impact.filter(|_| shows_counts),
-        warning,
+        warnings: Vec::from_iter(warning),
     })
 }
 

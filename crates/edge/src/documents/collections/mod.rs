@@ -4,6 +4,7 @@
 //! collection plans an ordinary upgrade of that application with a new manifest.
 
 mod builtin;
+mod exact_numbers;
 mod expiry;
 pub(crate) mod manifest;
 pub(crate) mod migrated;
@@ -12,14 +13,16 @@ mod removed_index;
 pub(crate) mod schema;
 pub(crate) mod service;
 pub(crate) mod takeover;
+pub(super) mod unmatched_fields;
 pub(crate) mod upgrade;
 
 use axum::Json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use client::wire::{Code, Collection, CollectionList, CollectionRules};
-use machine::Catalog;
+use machine::{Catalog, Feature};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::builtin::next_version;
@@ -78,6 +81,9 @@ pub(crate) async fn show(api: Api, UrlPath(name): UrlPath<String>) -> Result<Jso
 /// New indexes are built from the existing documents before they serve reads. A schema is rejected if any existing
 /// document violates it. Writing a document to a collection that does not exist creates that collection without rules.
 ///
+/// `warnings` lists the schema's keywords that are not enforced, such as `format`, and the fields of new indexes that no
+/// document has.
+///
 /// A change of `expire_after_ms` recomputes the expiry times of existing documents. If any would expire earlier, the
 /// request requires `shorten_expiry=true`.
 ///
@@ -103,16 +109,20 @@ pub(crate) async fn set(
 ) -> Result<Response, ApiError> {
     check_name(&name)?;
     let parameters = SetParameters::of(request.uri())?;
-    let Some(rules) = read_rules(&api, request).await? else {
+    let Some((mut rules, body)) = read_rules(&api, request).await? else {
         service::require(&api, &context, &name).await?;
         return Ok(render(name, Changed::new(None, true)));
     };
+    // The module of 0.2.0 rounds every number, and rejects unknown keywords.
+    if rules.schema.is_some() && api.fresh_catalog().await?.1.has(Feature::DocumentsUpgrade) {
+        rules = exact_numbers::preserve(rules, &body);
+    }
     let changed = service::set(&api, &context, &name, &rules, parameters.shorten_expiry).await?;
     Ok(render(name, changed))
 }
 
-/// Reads the body of a `PUT`. Returns `None` if it is empty.
-async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRules>, ApiError> {
+/// Reads the body of a `PUT`, and returns its rules and its text. Returns `None` if it is empty.
+async fn read_rules(api: &Api, request: Request) -> Result<Option<(CollectionRules, Bytes)>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
     let request = api.buffer_json(request, "a collection's rules").await?;
     if request.body.is_empty() {
@@ -120,7 +130,7 @@ async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRule
     }
     let form =
         "a collection's rules, {\"indexes\", \"schema\", \"versions\", \"versions_for_ms\", \"expire_after_ms\"}";
-    request.parse_json(form).map(Some)
+    Ok(Some((request.parse_json(form)?, request.body)))
 }
 
 /// Returns the response to a `PUT` that would leave the collection unchanged, or `None` for any other request.
@@ -132,7 +142,8 @@ pub(crate) async fn confirm_unchanged(api: &Api, catalog: &Catalog, name: &str, 
     }
     let active = rules_of(api, catalog, name).ok()??;
     let rules = read_rules(api, request).await.ok()?;
-    let is_unchanged = rules.is_none_or(|rules| rules == active);
+    let is_unchanged =
+        rules.is_none_or(|(rules, body)| rules == active || exact_numbers::preserve(rules, &body) == active);
     is_unchanged.then(|| render(name.to_owned(), Changed::new(None, true)))
 }
 
@@ -221,9 +232,9 @@ pub(crate) struct CollectionChanged {
     /// The effect on existing documents, if `expire_after_ms` changed and the caller may read the collection.
     #[serde(skip_serializing_if = "Option::is_none")]
     expiry: Option<ExpiryImpact>,
-    /// The reason that `expire_after_ms` was not applied to existing documents.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
+    /// The rules that may not have the intended effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 fn render(name: String, changed: Changed) -> Response {
@@ -237,7 +248,7 @@ fn render(name: String, changed: Changed) -> Response {
         change: changed.change,
         done: changed.done,
         expiry: changed.expiry,
-        warning: changed.warning,
+        warnings: changed.warnings,
     };
     (status, Json(body)).into_response()
 }

@@ -18,6 +18,9 @@ use crate::wording;
 struct Violations {
     misfits: Vec<Misfit>,
     next: Option<String>,
+    /// The module of 0.2.0 reports none.
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -26,16 +29,26 @@ struct Misfit {
     why: String,
 }
 
-/// Rejects a schema that is not supported, or that a stored document violates. This includes the retained documents of a dropped
-/// collection, which return when it is created again.
-pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schema: &Value) -> Result<(), ApiError> {
+/// Validates the schema itself, and returns the warnings about keywords that are not enforced.
+pub(super) async fn warnings(api: &Api, schema: &Value) -> Result<Vec<String>, ApiError> {
+    // The query requires a table, so pass a key range of the history table that is always empty.
+    let found = find_violations(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
+    Ok(found.warnings)
+}
+
+/// Rejects a schema that is invalid, or that a stored document violates. This includes the retained documents of a dropped
+/// collection, which return when it is created again. Returns the schema's [`warnings`].
+pub(super) async fn check(
+    api: &Api,
+    context: &RequestContext,
+    name: &str,
+    schema: &Value,
+) -> Result<Vec<String>, ApiError> {
     let catalog = api.cluster.catalog();
     let is_dropped = catalog.retained_table(APPLICATION, name).is_some();
-    // Validate the schema itself. The query requires a table, so pass a key range of the history table that is always
-    // empty.
-    find_violations(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
+    let warnings = warnings(api, schema).await?;
     if !is_dropped && !exists(&catalog, name) {
-        return Ok(());
+        return Ok(warnings);
     }
     let (mut after, mut limit) = (None, None);
     loop {
@@ -57,7 +70,7 @@ pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schem
         }
         match found.next {
             Some(next) => after = Some(next),
-            None => return Ok(()),
+            None => return Ok(warnings),
         }
     }
 }
@@ -80,16 +93,19 @@ async fn find_violations(
     read_query(api, read).await
 }
 
-/// Returns whether a call of the module ran out of fuel or memory. A module that runs out of memory traps.
+/// Returns whether a call of the module ran out of fuel, stack or memory. A module that runs out of memory traps.
 pub(crate) fn is_exhausted(error: &ApiError) -> bool {
-    matches!(error.code(), Code::FuelExhausted | Code::ApplicationTrapped)
+    matches!(
+        error.code(),
+        Code::FuelExhausted | Code::DepthExhausted | Code::ApplicationTrapped
+    )
 }
 
 /// Returns the error message for a document whose validation exceeds the fuel or memory limit of one call.
 pub(crate) fn too_expensive(name: &str, id: Option<&str>) -> String {
     let document = id.map_or_else(|| "a document".to_owned(), |id| format!("document {id:?}"));
     format!(
-        "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel or memory \
+        "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel, depth or memory \
              limit of one call. Split the document, store it as a file, or simplify the schema; the request had no \
              effect"
     )

@@ -2,12 +2,12 @@
 //! client's behalf, and waits for them.
 
 use client::wire::{Code, CollectionRules, Manifest, Planned};
-use machine::{Action, Catalog, ChangeId, Consistency, Level, Read, ReadValue, Right, Stage, Step};
+use machine::{Action, Catalog, ChangeId, Consistency, Feature, Level, Read, ReadValue, Right, Stage, Step};
 use serde::de::DeserializeOwned;
 
 use super::expiry::{self, ExpiryImpact};
 use super::manifest::{check_name, exists, has, put_collection, remove_collection, rules_of, unknown};
-use super::{APPLICATION, next_version, permanent_drop, schema, takeover};
+use super::{APPLICATION, next_version, permanent_drop, schema, takeover, unmatched_fields};
 use crate::apps;
 use crate::apps::service::{Module, StepChange};
 use crate::codes::{self, ApiError};
@@ -20,7 +20,7 @@ pub(super) struct Changed {
     pub change: Option<u64>,
     pub done: bool,
     pub expiry: Option<ExpiryImpact>,
-    pub warning: Option<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Changed {
@@ -29,7 +29,7 @@ impl Changed {
             change,
             done,
             expiry: None,
-            warning: None,
+            warnings: Vec::new(),
         }
     }
 }
@@ -45,11 +45,19 @@ pub(super) async fn set(
     let active = rules_of(api, &api.fresh_catalog().await?.1, name)?.unwrap_or_default();
     input::check_rules(rules, &active)?;
     permanent_drop::require_finished(api, context, name).await?;
-    if let Some(schema) = rules.schema.as_ref().filter(|_| rules.schema != active.schema) {
-        require_module(api, context).await?;
-        schema::check(api, context, name, schema).await?;
-    }
-    expiry::set_rules(api, context, name, rules, active.expire_after_ms, shorten_expiry).await
+    let mut warnings = match &rules.schema {
+        Some(schema) if rules.schema != active.schema => {
+            require_module(api, context).await?;
+            schema::check(api, context, name, schema).await?
+        }
+        // A stored schema stays valid, even if this release would reject it.
+        Some(schema) => schema::warnings(api, schema).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let mut changed = expiry::set_rules(api, context, name, rules, active.expire_after_ms, shorten_expiry).await?;
+    warnings.extend(unmatched_fields::check(api, context, name, rules, &active).await);
+    changed.warnings.extend(warnings);
+    Ok(changed)
 }
 
 /// Drops a collection. Its data is retained unless the drop `is_permanent`.
@@ -126,6 +134,29 @@ pub(super) async fn require_module(api: &Api, context: &RequestContext) -> Resul
     Err(ApiError::new(Code::Unavailable, detail))
 }
 
+/// Fails with `code` if the cluster's level does not allow `feature`, which the module of 0.2.0 lacks.
+pub(crate) async fn require_current_module(api: &Api, feature: &str, code: Code) -> Result<(), ApiError> {
+    let level_2 = &api.builtin()?.level_2;
+    let is_current = |catalog: &Catalog| catalog.has(Feature::DocumentsUpgrade) && !level_2.is_active(catalog);
+    if is_current(&api.cluster.catalog()) {
+        return Ok(());
+    }
+    let (_, catalog) = api.fresh_catalog().await?;
+    if is_current(&catalog) {
+        return Ok(());
+    }
+    if catalog.has(Feature::DocumentsUpgrade) || catalog.cluster.level == Level(0) {
+        let detail = "the documents module is still being installed, so the request had no effect: retry after a delay";
+        return Err(ApiError::new(Code::Unavailable, detail));
+    }
+    let level = Feature::DocumentsUpgrade.level();
+    let detail = format!(
+        "{feature} requires cluster level {level}, so the request had no effect: raise the level first (seachange level \
+         raise)"
+    );
+    Err(ApiError::new(code, detail))
+}
+
 /// Applies `alter` to the active manifest and plans the result, after any running change of the application has ended.
 /// Installs the application if necessary. Does nothing if the manifest and module would be unchanged.
 pub(super) async fn change(
@@ -146,8 +177,8 @@ pub(super) async fn change(
             continue;
         }
         if let Some((id, ..)) = catalog.running_change(APPLICATION) {
-            if unique_violation(api, context, &catalog, id).is_some() {
-                // The change is blocked by duplicates, and the request that planned it is no longer waiting to abort
+            if index_violation(api, context, &catalog, id).is_some() {
+                // The change is blocked by documents, and the request that planned it is no longer waiting to abort
                 // it.
                 abort(api, context, id).await?;
                 continue;
@@ -217,11 +248,11 @@ async fn wait_for_change(api: &Api, context: &RequestContext, id: ChangeId) -> R
             }
             Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
         };
-        if !done && let Some(detail) = unique_violation(api, context, &catalog, id) {
-            // Abort the change, which would otherwise block all other changes until the duplicates are fixed.
+        if !done && let Some((code, detail)) = index_violation(api, context, &catalog, id) {
+            // Abort the change, which would otherwise block all other changes until the documents are fixed.
             abort(api, context, id).await?;
             let detail = format!("{detail}; the request had no effect");
-            return Err(ApiError::new(Code::DocumentDuplicate, detail));
+            return Err(ApiError::new(code, detail));
         }
         if done || api.environment.clock.now() > deadline {
             return Ok(Changed::new(Some(id.0), done));
@@ -240,24 +271,27 @@ async fn abort(api: &Api, context: &RequestContext, id: ChangeId) -> Result<(), 
     aborted.into_result().await.map(drop)
 }
 
-/// Describes the duplicates that violate a unique index added by change `id`, once that index is fully built.
-fn unique_violation(api: &Api, context: &RequestContext, catalog: &Catalog, id: ChangeId) -> Option<String> {
-    let mut indexes = catalog.indexes.get(APPLICATION)?.stored.values();
-    let index =
-        indexes.find(|index| index.pending_change == Some(id) && index.done.is_some() && index.duplicates > 0)?;
-    let (count, name, table) = (index.duplicates, &index.spec.name, &index.spec.table);
+/// Describes the documents that violate an index added by change `id`, once that index is fully built.
+fn index_violation(api: &Api, context: &RequestContext, catalog: &Catalog, id: ChangeId) -> Option<(Code, String)> {
+    let indexes = catalog.indexes.get(APPLICATION)?.stored.values();
+    let mut built = indexes.filter(|index| index.pending_change == Some(id) && index.done.is_some());
+    let index = built.find(|index| index.duplicates > 0 || index.failed > 0)?;
+    let (name, table) = (&index.spec.name, &index.spec.table);
+    let (code, count, problem) = if index.duplicates > 0 {
+        let problem = "have the same values as others in the unique index";
+        (Code::DocumentDuplicate, index.duplicates, problem)
+    } else {
+        (Code::DocumentInvalid, index.failed, "exceed the limits of the index")
+    };
     if !may_read(api, context, table) {
-        return Some(format!(
-            "some documents have the same values in the unique index {name} (listing them requires `read documents {table}`)"
-        ));
+        let detail = format!("some documents {problem} {name} (listing them requires `read documents {table}`)");
+        return Some((code, detail));
     }
     let sample = index
         .samples
         .first()
         .map_or_else(String::new, |sample| format!(" ({})", sample.message()));
-    Some(format!(
-        "{count} documents have the same values as others in the unique index {name}{sample}"
-    ))
+    Some((code, format!("{count} documents {problem} {name}{sample}")))
 }
 
 /// Returns whether a response to the caller may include ids, values and counts of the collection's documents.

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{Code, DocumentHow, DocumentWrite};
+use client::wire::Code;
 use machine::limits::DOCUMENT_BYTES_MAX;
 
 use crate::codes::ApiError;
 use crate::documents::collections::manifest;
 use crate::documents::input::invalid;
+use crate::documents::write_request::{DocumentHow, DocumentWrite};
 
 /// The stored row of a document's first version, with the document itself omitted.
 const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms":1000000000000,"document":}"#;
@@ -51,7 +52,7 @@ fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<
             (Code::PreconditionFailed, "does not match the precondition")
         }
         (DocumentHow::Create, true) => (Code::PreconditionFailed, "already exists"),
-        (DocumentHow::Merge | DocumentHow::Delete, false) => (Code::RowNotFound, "does not exist"),
+        (DocumentHow::Merge | DocumentHow::Patch | DocumentHow::Delete, false) => (Code::RowNotFound, "does not exist"),
         _ => return Ok(()),
     };
     let id = write.id.as_deref().unwrap_or_default();
@@ -60,9 +61,8 @@ fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<
 }
 
 fn check_document(write: &DocumentWrite) -> Result<(), ApiError> {
-    let document = write.document.as_ref().map(|document| document.get());
-    let Some(document) = document.filter(|document| *document != "null") else {
-        return Err(invalid("the document is missing or null"));
+    let Some(document) = write.document.as_ref().map(|document| document.get()) else {
+        return Err(invalid("the write has no document"));
     };
     let bytes = ROW_METADATA.len() + document.len();
     if bytes > DOCUMENT_BYTES_MAX {

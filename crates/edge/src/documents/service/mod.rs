@@ -1,9 +1,10 @@
 //! Reads and writes of the documents in a collection.
 
 mod first_write;
+pub(super) mod search;
 mod write;
 
-use client::wire::{Blob, Code, DocumentValue, DocumentsParameters, IndexRowsParameters, Rows, RowsParameters};
+use client::wire::{Blob, Code, DocumentValue};
 use machine::Index;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -11,7 +12,6 @@ use serde_json::value::RawValue;
 pub(super) use self::write::write;
 use super::collections::{APPLICATION, manifest, permanent_drop};
 use crate::codes::ApiError;
-use crate::http::cursor::Range;
 use crate::service::Api;
 use crate::tables;
 
@@ -50,6 +50,9 @@ pub(crate) struct DocumentList {
     /// The `cursor` of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    /// The fields of the filter that no examined document has. Only a first page without matches has warnings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A row of a collection, as the application writes it.
@@ -92,48 +95,6 @@ impl Stored {
     }
 }
 
-/// Reads one page of documents. Without an index, `ids` replaces the bounds in `parameters`.
-pub(super) async fn list(
-    api: &Api,
-    collection: &str,
-    ids: Range,
-    parameters: DocumentsParameters,
-) -> Result<DocumentList, ApiError> {
-    let page = match parameters.by {
-        Some(index) => {
-            let parameters = IndexRowsParameters {
-                equals: parameters.equals,
-                prefix: parameters.prefix,
-                start: parameters.start,
-                end: parameters.end,
-                limit: parameters.limit,
-                reverse: parameters.reverse,
-                cursor: parameters.cursor,
-                consistency: parameters.consistency,
-            };
-            tables::service::scan_index(api, APPLICATION, collection, &index, &parameters).await
-        }
-        None if parameters.equals.is_some() => {
-            return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
-        }
-        None => {
-            let parameters = RowsParameters {
-                prefix: parameters.prefix,
-                start: parameters.start,
-                end: parameters.end,
-                limit: parameters.limit,
-                reverse: parameters.reverse,
-                cursor: parameters.cursor,
-                consistency: parameters.consistency,
-            };
-            tables::service::scan(api, APPLICATION, collection, ids, &parameters).await
-        }
-    };
-    reject_dropped(api, collection)?;
-    let page = page.map_err(|error| as_unknown_collection(error, collection))?;
-    show_rows(api, collection, page).await
-}
-
 pub(super) async fn read_row(
     api: &Api,
     table: &str,
@@ -163,21 +124,6 @@ pub(super) async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<
         return Ok(None);
     }
     tables::service::expires_at(api, APPLICATION, collection, id.to_owned().into()).await
-}
-
-async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {
-    let mut documents = Vec::with_capacity(page.rows.len());
-    for row in &page.rows {
-        let id = String::from_utf8_lossy(&row.key).into_owned();
-        let expires_at_ms = expires_at(api, collection, &id).await?;
-        documents.push(Stored::read(&row.document)?.show(id, expires_at_ms));
-    }
-    Ok(DocumentList {
-        index: page.index,
-        documents,
-        more: page.more,
-        next: page.next,
-    })
 }
 
 /// Reports a missing `documents` application or table as an unknown collection.

@@ -4,7 +4,7 @@
 //! undo. Both steps are therefore skipped if the command is expected to fail. In a session the command is always
 //! submitted, because only apply can return the response to an earlier attempt and record the response to this attempt.
 
-use client::wire::{Blob, Code, CommandOutcome, DocumentHow, DocumentWrite, DocumentWritten};
+use client::wire::{Blob, Code, CommandOutcome, DocumentWritten};
 use machine::limits::COMMAND_BYTES_MAX;
 use machine::{Cause, Consistency, Failure, Index};
 use serde::Serialize;
@@ -16,6 +16,7 @@ use crate::blobs::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::documents::collections::{self, APPLICATION, manifest, schema};
 use crate::documents::input;
+use crate::documents::write_request::{DocumentHow, DocumentWrite};
 use crate::service::{Api, RequestContext};
 
 /// Applies the writes atomically, and creates the collection if necessary. A `file` is the content of the only write.
@@ -27,6 +28,7 @@ pub(crate) async fn write(
     file: Option<&Upload>,
 ) -> Result<(Index, Vec<DocumentWritten>), ApiError> {
     input::check_documents(api, collection, writes.iter())?;
+    check_module(api, writes).await?;
     let idempotency_key = context.idempotency_key()?;
     let payload = encode(collection, writes, file.map(|file| &file.blob))?;
     let check_first = || first_write::check(collection, writes, file.is_some());
@@ -64,6 +66,18 @@ pub(crate) async fn write(
         }
         CommandOutcome::Refused => Err(explain_refusal(&reply.reply, writes).at(Index(reply.index))),
     }
+}
+
+/// Rejects the writes that the module of 0.2.0 does not implement, if the cluster runs that module or would install it.
+async fn check_module(api: &Api, writes: &[DocumentWrite]) -> Result<(), ApiError> {
+    let is_null = |write: &DocumentWrite| write.document.as_ref().is_some_and(|document| document.get() == "null");
+    if writes.iter().any(|write| write.how == DocumentHow::Patch) {
+        return collections::service::require_current_module(api, "JSON Patch", Code::UnsupportedMediaType).await;
+    }
+    if writes.iter().any(is_null) {
+        return collections::service::require_current_module(api, "the document null", Code::DocumentInvalid).await;
+    }
+    Ok(())
 }
 
 fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> Result<Vec<u8>, ApiError> {

@@ -135,7 +135,7 @@ async fn module_is_upgraded_at_level_3() {
         active.unwrap()["code"]["module"] == digest.to_string()
     };
     assert!(runs("level-2/documents.wasm"), "the frozen module is not that of 0.2.0");
-    assert!(node.ok("PUT", "/logs", &rule(5)).await["warning"].is_string());
+    assert!(node.ok("PUT", "/logs", &rule(5)).await["warnings"][0].is_string());
     // The upgrade must find the former rule even if many changes have followed it.
     for versions in 1..=11 {
         node.ok("PUT", "/long", &json!({"versions": versions}).to_string())

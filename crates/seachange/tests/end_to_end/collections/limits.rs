@@ -74,11 +74,12 @@ async fn rejected_requests_have_no_effect() {
 async fn expensive_document_is_named() {
     let (cluster, environment) = cluster(1).await;
     let node = Node::first(&cluster, &environment);
-    let dense = json!(vec![json!({"b": 1}); 120_000]).to_string();
+    // The pattern backtracks exponentially on this string.
+    let dense = json!("a".repeat(64) + "!").to_string();
     for (id, document) in [("a", "[]"), ("dense", &dense), ("z", "[]")] {
         node.ok("PUT", &format!("/old/documents/{id}"), document).await;
     }
-    let schema = r#"{"schema":{"type":"array"}}"#;
+    let schema = r#"{"schema":{"pattern":"^(a|aa?)+$"}}"#;
     node.ok("PUT", "/new", schema).await;
     for (path, body) in [("/old", schema), ("/new/documents/dense", &dense)] {
         let (status, problem) = node.json("PUT", path, body).await;

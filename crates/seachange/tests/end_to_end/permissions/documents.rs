@@ -34,11 +34,12 @@ async fn rule_changes_reveal_no_documents() {
             assert_eq!((actual, reveals(&problem["detail"])), (status, may_read), "{problem}");
         }
     }
-    let dense = json!(vec![json!({"b": 1}); 120_000]);
+    // The pattern backtracks exponentially on this string.
+    let dense = json!("a".repeat(64) + "!");
     node.admin("PUT", &format!("{PAY}/documents/a-classified"), &dense)
         .await;
     for (principal, may_read) in [("deployer", false), (ADMIN, true)] {
-        let (_, problem) = put(principal, "", &json!({"schema": true})).await;
+        let (_, problem) = put(principal, "", &json!({"schema": {"pattern": "^(a|aa?)+$"}})).await;
         let actual = (&problem["code"], reveals(&problem["detail"]));
         assert_eq!(actual, (&json!("fuel_exhausted"), may_read), "{problem}");
     }
@@ -48,7 +49,7 @@ async fn rule_changes_reveal_no_documents() {
     node.admin("DELETE", PAY, &Value::Null).await;
     let (status, changed) = put("deployer", "", &days(1)).await;
     assert_eq!(
-        (status, changed.get("expiry"), reveals(&changed["warning"])),
+        (status, changed.get("expiry"), reveals(&changed["warnings"][0])),
         (200, None, false)
     );
 }
