@@ -10,7 +10,10 @@ use super::Arguments;
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Running Seachange", &["serve", "gateway", "demo", "bench"]),
     ("Applications and upgrades", &["app", "change"]),
-    ("Reading and writing data", &["send", "get", "scan", "query", "watch"]),
+    (
+        "Reading and writing data",
+        &["send", "get", "scan", "query", "watch", "collection"],
+    ),
     (
         "Streams and Kafka topics",
         &["tail", "stream", "consumer", "topic", "group"],

@@ -8,6 +8,7 @@ pub mod completions;
 pub mod context;
 pub mod data;
 pub mod demo;
+pub mod documents;
 mod gateway;
 mod help;
 pub mod kafka;
@@ -107,6 +108,9 @@ pub enum Command {
     Query(query::Arguments),
     /// Follow a table: print its rows, and then every change
     Watch(watch::Arguments),
+    /// Manage collections, and read, write, import and export their documents
+    #[command(subcommand, after_help = "Example:\n  seachange collection list")]
+    Collection(documents::Command),
     /// Read the events of a stream, or the records of a topic's partition
     Tail(tail::Arguments),
     /// Back up a running cluster as of one log index, or inspect a backup
@@ -229,6 +233,7 @@ impl Arguments {
             Command::Scan(arguments) => arguments.run(environment).await,
             Command::Query(arguments) => arguments.run(environment).await,
             Command::Watch(arguments) => arguments.run(environment).await,
+            Command::Collection(command) => command.run(environment).await,
             Command::Tail(arguments) => arguments.run(environment).await,
             Command::Backup(arguments) => arguments.run(environment).await,
             Command::Restore(arguments) => arguments.run(environment).await,

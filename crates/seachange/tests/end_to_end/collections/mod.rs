@@ -1,10 +1,13 @@
 //! The document store, used over plain HTTP without any application code.
 
+mod command_line;
 mod drops;
 mod expiry;
 mod input;
 mod limits;
 mod rejected;
+mod schemas;
+mod search;
 mod versions;
 
 use client::{Http, HttpRequest, HttpResponse, Options};

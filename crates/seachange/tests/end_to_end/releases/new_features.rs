@@ -51,6 +51,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(archive(cluster)),
     },
     Step {
+        name: "elements",
+        features: &[Feature::ElementIndexes],
+        run: |cluster| Box::pin(index_elements(cluster)),
+    },
+    Step {
         name: "split",
         features: &[Feature::PartialRows],
         run: |cluster| Box::pin(split(cluster)),
@@ -125,6 +130,16 @@ async fn upgrade(cluster: &mut LocalCluster) {
 
 async fn archive(cluster: &mut LocalCluster) {
     super::stored_rows::create_links(cluster, &environment::real::environment()).await;
+}
+
+async fn index_elements(cluster: &mut LocalCluster) {
+    let rules = r#"{"indexes":[{"name":"tags","fields":["tags/*"]}],"schema":{"maximum":18446744073709551617}}"#;
+    ok(program(), cluster, &["collection", "rules", "tagged", rules]);
+    ok(
+        program(),
+        cluster,
+        &["collection", "put", "tagged", "a", r#"{"tags":[1,2]}"#],
+    );
 }
 
 async fn split(cluster: &mut LocalCluster) {

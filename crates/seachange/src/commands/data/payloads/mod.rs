@@ -3,6 +3,7 @@
 
 mod cell;
 mod compression;
+pub mod documents;
 mod format;
 mod header;
 mod json;
@@ -177,8 +178,11 @@ impl Payloads {
         let first = head[first].trim_ascii();
         let mut format = expected.format.unwrap_or_else(|| Format::of(first));
         let (is_detected, is_blank) = (expected.format.is_none(), first.is_empty());
-        let is_table = matches!(format, Format::Csv | Format::Tsv);
         let is_text = is_detected && !matches!(first.first(), None | Some(b'{' | b'['));
+        // Lines of text can be the payloads of a command, but not documents.
+        let is_collection = expected.types.is_collection();
+        let is_table =
+            matches!(format, Format::Csv | Format::Tsv) || is_text && is_collection && expected.has_table_name;
         let may_be_array = is_detected && format == Format::Ndjson && first.starts_with(b"[");
         let is_table_likely =
             expected.is_table_likely || expected.types.requires_object() || header::declared_delimiter(&head).is_some();
@@ -204,6 +208,10 @@ impl Payloads {
                 Reading::Table(Box::new(table))
             }
             (None, Format::Ndjson) => Reading::Lines(Lines::new(source, types, bytes_max)),
+            (None, Format::Lines) if is_detected && is_collection => {
+                let remedy = "Remove the lines before the data, or specify --format or --header-line.";
+                return Err(Unreadable::new("it starts with neither JSON nor a header", remedy));
+            }
             (None, Format::Lines) => Reading::Lines(Lines::new(source, None, bytes_max)),
             (None, Format::Json) => Reading::Values(Values::new(source, &expected.types)),
             (None, Format::Csv | Format::Tsv) if is_blank => Reading::Lines(Lines::new(source, None, bytes_max)),

@@ -4,9 +4,11 @@ use std::collections::{BTreeSet, VecDeque};
 
 use client::wire::limits::COMMAND_BYTES_MAX;
 use csv::StringRecord;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::cell::Kinds;
+use super::documents::ColumnType;
 use super::header::Layout;
 use super::number::Notation;
 use super::rows::Rows;
@@ -40,6 +42,8 @@ struct Column {
     /// The name as a JSON string.
     quoted: String,
     kinds: Kinds,
+    /// Whether each cell is a JSON value, in which case `kinds` does not apply.
+    is_json: bool,
 }
 
 /// Signs that the file was misread, with at most one example of each.
@@ -61,7 +65,10 @@ impl Table {
         check_header(&titles, &fields, layout.line, expected)?;
         let mut text_fields = Vec::new();
         let column = |(title, field): (String, String)| {
-            let kinds = if expected.text.contains(&title) || expected.text.contains(&field) {
+            let declared = expected.types.declared(&title).1;
+            let kinds = if declared == ColumnType::Text {
+                Kinds::TEXT.omitted_if_empty()
+            } else if expected.text.contains(&title) || expected.text.contains(&field) {
                 text_fields.push(field.clone());
                 Kinds::TEXT
             } else {
@@ -73,6 +80,7 @@ impl Table {
                 field,
                 quoted,
                 kinds,
+                is_json: declared == ColumnType::Json,
             }
         };
         let columns = titles.into_iter().zip(fields).map(column).collect();
@@ -165,7 +173,17 @@ impl Table {
                 }
                 continue;
             }
-            let mut read = column.kinds.read(cell, self.notation);
+            let mut read = if !column.is_json {
+                column.kinds.read(cell, self.notation)
+            } else if cell.trim().is_empty() || serde_json::from_str::<IgnoredAny>(cell).is_ok() {
+                Ok(Some(cell.trim().to_owned()).filter(|json| !json.is_empty()))
+            } else {
+                return Err(invalid(format!(
+                    "column {:?}: {} is not JSON",
+                    column.title,
+                    excerpt(cell)
+                )));
+            };
             if read.is_err() && self.accepts_ambiguous_numbers {
                 read = column.kinds.read(cell, Notation::PLAIN);
                 self.warnings.ambiguous_number.get_or_insert_with(|| {
@@ -220,12 +238,12 @@ fn check_header(titles: &[String], fields: &[String], line: u64, expected: &Read
     if !missing.is_empty() {
         let missing: Vec<String> = missing.iter().map(|field| format!("{field:?}")).collect();
         let missing = missing.join(", ");
-        let what = format!("its header, on line {line}, lacks columns that the command's schema requires: {missing}");
+        let what = format!("its header, on line {line}, lacks columns that the schema requires: {missing}");
         let remedy = "Add or rename them, specify another line with --header-line, or use --ignore-schema.";
         return Err(Unreadable::new(what, format!("{} {remedy}", columns())));
     }
     let mut seen = BTreeSet::new();
-    if let Some(twice) = titles.iter().find(|title| !title.is_empty() && !seen.insert(*title)) {
+    if let Some(twice) = fields.iter().find(|field| !field.is_empty() && !seen.insert(*field)) {
         let what = format!("its header has two columns named {twice:?}");
         return Err(Unreadable::new(what, "Give each column a unique name."));
     }

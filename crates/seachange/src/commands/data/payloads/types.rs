@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::cell::Kinds;
+use super::documents::{ColumnType, DOCUMENT};
+use super::number::Notation;
 use super::validation::{DEPTH_MAX, PARTS_MAX, Validator, Violation, resolve_ref};
 
 /// The field types from a command's JSON Schema, used to convert and check CSV and TSV cells.
@@ -19,6 +21,8 @@ pub struct Types {
     required: BTreeSet<String>,
     /// The fields that can be an empty string.
     may_be_empty: BTreeSet<String>,
+    /// Whether the payloads are documents, which follow the conventions in [`super::documents`].
+    is_collection: bool,
 }
 
 impl Types {
@@ -49,6 +53,36 @@ impl Types {
             }
         });
         types
+    }
+
+    /// Like [`Types::of_schema`], for the documents of a collection.
+    #[must_use]
+    pub fn of_collection(schema: Option<&Value>) -> Types {
+        Types {
+            is_collection: true,
+            ..schema.map_or_else(Types::default, Types::of_schema)
+        }
+    }
+
+    pub(super) fn is_collection(&self) -> bool {
+        self.is_collection
+    }
+
+    /// Splits a column's title into its name and the type that it declares.
+    pub(super) fn declared<'t>(&self, title: &'t str) -> (&'t str, ColumnType) {
+        if self.is_collection {
+            ColumnType::split(title)
+        } else {
+            (title, ColumnType::Inferred)
+        }
+    }
+
+    /// Returns whether a cell of a comma-separated column without a declared type becomes the value `json` of `field`.
+    #[must_use]
+    pub fn infers(&self, field: &str, cell: &str, json: Option<&str>) -> bool {
+        let is_renamed = || self.fields.keys().any(|other| spelling(other) == spelling(field));
+        let read = self.of_field(field).read(cell, Notation::PLAIN);
+        read.is_ok_and(|read| read.as_deref() == json) && (self.has_field(field) || !is_renamed())
     }
 
     /// Returns the JSON-quoted names of the fields that have the type `number` but not `integer`.
@@ -87,7 +121,8 @@ impl Types {
 
     /// Returns whether the schema declares that the payload is an object.
     pub(super) fn requires_object(&self) -> bool {
-        self.payload == Kinds::OBJECT || self.payload == Kinds::default() && !self.fields.is_empty()
+        self.payload == Kinds::OBJECT
+            || self.payload == Kinds::default() && (self.is_collection || !self.fields.is_empty())
     }
 
     /// Returns the field for each column. A column such as `First Name` stands for the field `first_name`, unless
@@ -95,6 +130,9 @@ impl Types {
     pub(super) fn field_names(&self, columns: &[String]) -> Vec<String> {
         let (fields, alike) = (by_spelling(self.fields.keys()), by_spelling(columns));
         let field = |column: &String| {
+            if let (field, ColumnType::Text | ColumnType::Json) = self.declared(column) {
+                return field.to_owned();
+            }
             let key = spelling(column);
             match (fields.get(&key), alike.get(&key)) {
                 (Some(Some(field)), Some(Some(_))) if !key.is_empty() => (*field).clone(),
@@ -106,7 +144,11 @@ impl Types {
 
     /// Returns the required fields that are not among `names`.
     pub(super) fn missing(&self, names: &[String]) -> Vec<&String> {
-        self.required.iter().filter(|name| !names.contains(name)).collect()
+        let has_documents = self.is_collection && names.iter().any(|name| name == DOCUMENT);
+        self.required
+            .iter()
+            .filter(|name| !has_documents && !names.contains(name))
+            .collect()
     }
 
     /// Checks a JSON object against the schema. The fields in `exempt` may have any value.
@@ -116,6 +158,9 @@ impl Types {
         }
         // An object fails to parse only if a cell is nested too deeply. The application decides in that case.
         json::parse(object).map_or(Ok(()), |value| {
+            if self.is_collection && value.get(DOCUMENT).is_some() {
+                return Ok(());
+            }
             Validator::new(&self.schema).check(&self.schema, &value, exempt, 0)
         })
     }

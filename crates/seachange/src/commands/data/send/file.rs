@@ -16,7 +16,7 @@ use futures::{FutureExt, StreamExt};
 
 use super::Arguments;
 use super::dispatch::{Dispatch, Next, Remainder};
-use super::reading::{self, Batch, Reading};
+use super::reading::{self, Batch, Reading, display_name, has_table_extension};
 use super::report::Report;
 use super::selection::Selection;
 use crate::cli::connection::{explain, reason};
@@ -117,22 +117,6 @@ async fn begin(
         );
         CliError::failed(what, unreadable.remedy).with_code("unreadable").into()
     })
-}
-
-/// Returns whether a file has a name such as `rows.csv` or `rows.tsv.gz`.
-fn has_table_extension(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
-    matches!(name.rsplit_once('.'), Some((_, "csv" | "tsv")))
-}
-
-/// Returns the display name of an input path.
-fn display_name(path: &Path) -> String {
-    if path == Path::new("-") {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    }
 }
 
 /// Returns the payload's field types from the command's schema, if it has one. An unknown command is detected when the

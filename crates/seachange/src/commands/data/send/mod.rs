@@ -3,9 +3,9 @@
 mod blobs;
 mod dispatch;
 mod file;
-mod reading;
+pub(crate) mod reading;
 mod report;
-mod selection;
+pub(crate) mod selection;
 mod trace;
 
 use std::fs::File;
@@ -129,7 +129,7 @@ impl Arguments {
 }
 
 /// Reads a whole file, or standard input for `-`. Fails if it is larger than `bytes_max`.
-fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     let cannot = |reason: String| {
         let what = format!("cannot send {}: {reason}; nothing was done", path.display());
         CliError::failed(what, "")

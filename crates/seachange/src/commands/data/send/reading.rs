@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const BATCHES_WAITING: usize = 4;
 
 /// A message from the reader thread.
-pub(super) enum Batch {
+pub(crate) enum Batch {
     Payloads(Vec<Payload>),
     Unreadable(Unreadable),
     /// The last message, if the whole file could be read.
@@ -31,19 +31,21 @@ pub(super) enum Batch {
 }
 
 /// A file that is being read.
-pub(super) struct Reading {
+pub(crate) struct Reading {
     batches: mpsc::Receiver<Batch>,
     /// The detected format of the file.
-    pub(super) format: String,
+    pub(crate) format: String,
+    /// Whether a payload's position counts JSON values instead of lines.
+    pub(crate) counts_values: bool,
     /// Size of the file, if known. `bytes` counts the bytes read so far.
-    pub(super) bytes_total: Option<u64>,
-    pub(super) bytes: Arc<AtomicU64>,
+    pub(crate) bytes_total: Option<u64>,
+    pub(crate) bytes: Arc<AtomicU64>,
 }
 
 impl Reading {
     /// Returns the next message. Must not be called after `Batch::Warnings` or `Batch::Unreadable`, one of which ends
     /// every file. If the channel closes without either, the thread has died, and lines may be missing.
-    pub(super) async fn next_batch(&mut self) -> Batch {
+    pub(crate) async fn next_batch(&mut self) -> Batch {
         let batch = self.batches.recv().await;
         batch.unwrap_or_else(|| Batch::Unreadable(reader_exited()))
     }
@@ -64,9 +66,25 @@ impl<R: Read> Read for CountingReader<R> {
     }
 }
 
+/// Returns whether a file has a name such as `rows.csv` or `rows.tsv.gz`.
+pub(crate) fn has_table_extension(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = name.trim_end_matches(".gz").trim_end_matches(".zst");
+    matches!(name.rsplit_once('.'), Some((_, "csv" | "tsv")))
+}
+
+/// Returns the display name of an input path.
+pub(crate) fn display_name(path: &Path) -> String {
+    if path == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        path.display().to_string()
+    }
+}
+
 /// Opens the file and returns it with its size. The file is `None` for standard input. The size is `None` for pipes and
 /// devices.
-pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
+pub(crate) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
     if path == Path::new("-") {
         return Ok((None, None));
     }
@@ -81,7 +99,7 @@ pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError>
 }
 
 /// Starts the thread that reads the selected lines.
-pub(super) async fn begin(
+pub(crate) async fn begin(
     file: Option<File>,
     bytes_total: Option<u64>,
     expected: ReadOptions,
@@ -105,7 +123,7 @@ pub(super) async fn begin(
         match checked.and_then(|()| Payloads::open(source, &expected)) {
             Ok(payloads) => {
                 // The receiver is gone if the command has already ended.
-                let _ = opened.send(Ok(payloads.description().to_owned()));
+                let _ = opened.send(Ok((payloads.description().to_owned(), payloads.counts_values())));
                 read(payloads, &selection, batch_max, &batches).await;
             }
             Err(unreadable) => {
@@ -113,10 +131,11 @@ pub(super) async fn begin(
             }
         }
     });
-    let format = was_opened.await.map_err(|_| reader_exited())??;
+    let (format, counts_values) = was_opened.await.map_err(|_| reader_exited())??;
     Ok(Reading {
         batches: receiver,
         format,
+        counts_values,
         bytes_total,
         bytes,
     })
@@ -181,6 +200,7 @@ mod tests {
         let mut reading = Reading {
             batches,
             format: String::new(),
+            counts_values: false,
             bytes_total: None,
             bytes: Arc::default(),
         };

@@ -14,7 +14,7 @@ const OPEN: u64 = u64::MAX;
 
 impl Selection {
     /// Selects `line` and all later lines.
-    pub(super) fn from_line(line: u64) -> Selection {
+    pub(crate) fn from_line(line: u64) -> Selection {
         Selection {
             ranges: vec![(line, OPEN)],
         }

@@ -1,0 +1,148 @@
+//! Chooses the columns of a CSV export, so that an import restores every value with its type.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::record::Members;
+use crate::commands::data::payloads::Types;
+use crate::commands::data::payloads::documents::{ColumnType, DOCUMENT, ID};
+
+/// The maximum number of fields that get a column. Documents that are used as maps would otherwise need one for each key.
+const COLUMNS_MAX: usize = 1000;
+/// The first characters that make a spreadsheet evaluate a cell as a formula.
+const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
+
+pub(super) struct Columns {
+    /// The ways in which an import may infer types: without a schema, and with that of the exported collection.
+    readers: [Types; 2],
+    all: Vec<Column>,
+    positions: BTreeMap<String, usize>,
+    rows: u64,
+}
+
+struct Column {
+    name: String,
+    /// The number of rows that have the field.
+    filled: u64,
+    /// Whether an import infers each value from its plain cell.
+    is_inferable: bool,
+    /// Whether each value is a string that a plain cell can hold.
+    is_text: bool,
+}
+
+impl Columns {
+    pub fn new(schema: Option<&Value>) -> Columns {
+        Columns {
+            readers: [Types::of_collection(None), Types::of_collection(schema)],
+            all: Vec::new(),
+            positions: BTreeMap::new(),
+            rows: 0,
+        }
+    }
+
+    /// Returns whether each of a document's fields can have a column.
+    pub fn can_hold(&self, fields: &Members<'_>) -> bool {
+        let mut seen = BTreeSet::new();
+        let is_usable = |name: &str| {
+            is_plain(name) && !name.contains([';', '\n']) && ColumnType::split(name).1 == ColumnType::Inferred
+        };
+        let new = fields.iter().filter(|(name, _)| !self.positions.contains_key(name));
+        self.all.len() + new.count() <= COLUMNS_MAX
+            && fields.iter().all(|(name, _)| is_usable(name) && seen.insert(name))
+    }
+
+    /// Takes the fields of a record into account.
+    pub fn observe(&mut self, record: &Members<'_>) {
+        self.rows += 1;
+        for (name, value) in record {
+            let position = self.position(name);
+            let column = &mut self.all[position];
+            // A row whose cells equal the titles would be skipped as a repeated header.
+            let text = string(value).filter(|text| is_plain(text) && (name != ID || text != ID));
+            let (cell, json) = match &text {
+                Some(text) => (text.as_str(), Value::from(text.as_str()).to_string()),
+                None => (value.get(), value.get().to_owned()),
+            };
+            column.filled += 1;
+            column.is_text &= text.is_some();
+            column.is_inferable =
+                column.is_inferable && self.readers.iter().all(|types| types.infers(name, cell, Some(&json)));
+        }
+    }
+
+    fn position(&mut self, name: &str) -> usize {
+        if let Some(position) = self.positions.get(name) {
+            return *position;
+        }
+        self.positions.insert(name.to_owned(), self.all.len());
+        self.all.push(Column {
+            name: name.to_owned(),
+            filled: 0,
+            is_inferable: true,
+            is_text: true,
+        });
+        self.all.len() - 1
+    }
+
+    pub fn finish(mut self) -> Layout {
+        self.position(ID);
+        // A file with a single column would not be recognized as CSV.
+        if self.all.len() == 1 {
+            self.position(DOCUMENT);
+        }
+        let with_type = |column: &Column| {
+            let keeps_gaps = || self.readers.iter().all(|types| types.infers(&column.name, "", None));
+            let kind = match ColumnType::split(&column.name).1 {
+                ColumnType::Text if column.is_text => ColumnType::Text,
+                ColumnType::Text | ColumnType::Json => ColumnType::Json,
+                ColumnType::Inferred if column.is_inferable && (column.filled == self.rows || keeps_gaps()) => {
+                    ColumnType::Inferred
+                }
+                ColumnType::Inferred if column.is_text => ColumnType::Text,
+                ColumnType::Inferred => ColumnType::Json,
+            };
+            (column.name.clone(), kind)
+        };
+        Layout {
+            columns: self.all.iter().map(with_type).collect(),
+            positions: self.positions,
+        }
+    }
+}
+
+/// The final columns.
+pub(super) struct Layout {
+    columns: Vec<(String, ColumnType)>,
+    positions: BTreeMap<String, usize>,
+}
+
+impl Layout {
+    pub fn header(&self) -> Vec<String> {
+        self.columns.iter().map(|(name, kind)| kind.title(name)).collect()
+    }
+
+    /// Returns the cells of a record that was observed.
+    pub fn row(&self, record: &Members<'_>) -> Vec<String> {
+        let mut cells = vec![String::new(); self.columns.len()];
+        for (name, value) in record {
+            let Some(&position) = self.positions.get(name) else {
+                continue;
+            };
+            let text = string(value).filter(|_| self.columns[position].1 != ColumnType::Json);
+            cells[position] = text.unwrap_or_else(|| value.get().to_owned());
+        }
+        cells
+    }
+}
+
+fn string(value: &RawValue) -> Option<String> {
+    serde_json::from_str(value.get()).ok()
+}
+
+/// Returns whether text survives a cell unchanged, and is harmless in a spreadsheet and on a terminal.
+fn is_plain(text: &str) -> bool {
+    let is_special = |character: char| (character.is_control() && character != '\n') || character == '\u{feff}';
+    !text.is_empty() && text.trim() == text && !text.starts_with(FORMULA_STARTS) && !text.contains(is_special)
+}

@@ -1,0 +1,139 @@
+//! `seachange collection export`. The records go to a temporary file first, because a CSV header depends on all of them,
+//! and so that a failed export writes nothing.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+use std::path::PathBuf;
+
+use anyhow::Context;
+use environment::Environment;
+use serde_json::json;
+
+use super::api::counted;
+use super::columns::Columns;
+use super::find::{PAGE_DOCUMENTS, Pages, Search};
+use super::record;
+use crate::cli::exit::CliError;
+use crate::cli::{durable_file, home, output};
+
+/// The format of an export.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// One JSON object per line
+    Ndjson,
+    /// Comma-separated values, with a column for each top-level field
+    Csv,
+}
+
+/// Flags of `collection export`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange collection export books --output books.csv
+
+`seachange collection import` restores the ids, documents and expiry times. Rules, earlier versions and files are not
+exported. A large collection is read in pages, and each page may reflect a different log index.")]
+pub struct Arguments {
+    #[command(flatten)]
+    pub search: Search,
+    /// File to create or replace [default: standard output]
+    #[arg(long, value_name = "FILE", value_parser = home::path())]
+    pub output: Option<PathBuf>,
+    /// Format of the export [default: csv if the file's name ends in .csv, and otherwise ndjson]
+    #[arg(long)]
+    pub format: Option<Format>,
+    /// Leave out the documents that are files, instead of failing
+    #[arg(long)]
+    pub skip_files: bool,
+}
+
+/// The records of an export, one per line.
+struct Spool {
+    records: File,
+    /// `None` for NDJSON.
+    columns: Option<Columns>,
+    documents: u64,
+    skipped_files: u64,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let spool = self.read(self.search.pages("/documents", environment)?).await?;
+        let (documents, skipped_files) = (spool.documents, spool.skipped_files);
+        let mut text = format!("exported {}", counted(documents, "document"));
+        if skipped_files > 0 {
+            text += &format!(", and skipped {}", counted(skipped_files, "file"));
+        }
+        let Some(path) = &self.output else {
+            spool.write_to(std::io::stdout().lock())?;
+            if !self.search.cluster.json {
+                output::progress(text);
+            }
+            return Ok(());
+        };
+        let written = File::create(path).and_then(|file| {
+            spool.write_to(&file)?;
+            durable_file::sync(&file, path)
+        });
+        written.with_context(|| format!("cannot write {}", path.display()))?;
+        let summary = json!({"documents": documents, "skipped_files": skipped_files});
+        self.search.cluster.print(&summary, text)
+    }
+
+    async fn read(&self, mut pages: Pages) -> anyhow::Result<Spool> {
+        let extension = self.output.as_ref().and_then(|path| path.extension());
+        let is_named_csv = extension.is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
+        let mut columns = None;
+        if self.format.map_or(is_named_csv, |format| format == Format::Csv) {
+            columns = Some(Columns::new(pages.collection.schema().await?.as_ref()));
+        }
+        let mut records = BufWriter::new(tempfile::tempfile().context("cannot create a temporary file")?);
+        let (mut documents, mut skipped_files) = (0, 0);
+        while let Some(page) = pages.next(Some(PAGE_DOCUMENTS)).await? {
+            for listed in page.documents {
+                if listed.value.is_some() && !self.skip_files {
+                    let what = format!("nothing was exported, because document {:?} is a file", listed.id);
+                    let remedy = "Add --skip-files, or use `seachange migrate export`, which includes files.";
+                    return Err(CliError::failed(what, remedy).into());
+                } else if listed.value.is_some() {
+                    skipped_files += 1;
+                    continue;
+                }
+                let line = record::encode(&listed, |fields| columns.as_ref().is_none_or(|it| it.can_hold(fields)));
+                if let Some(columns) = &mut columns {
+                    columns.observe(&record::members(&line).unwrap_or_default());
+                }
+                writeln!(records, "{line}").context("cannot write a temporary file")?;
+                documents += 1;
+            }
+        }
+        Ok(Spool {
+            records: records.into_inner().context("cannot write a temporary file")?,
+            columns,
+            documents,
+            skipped_files,
+        })
+    }
+}
+
+impl Spool {
+    fn write_to(mut self, mut out: impl Write) -> std::io::Result<()> {
+        self.records.rewind()?;
+        let Some(layout) = self.columns.map(Columns::finish) else {
+            std::io::copy(&mut self.records, &mut out)?;
+            return out.flush();
+        };
+        // The error keeps its kind, so that a closed pipe is recognized.
+        let as_io = |error: csv::Error| match error.kind() {
+            csv::ErrorKind::Io(cause) => std::io::Error::new(cause.kind(), error.to_string()),
+            _ => error.into(),
+        };
+        let mut table = csv::Writer::from_writer(out);
+        table.write_record(layout.header()).map_err(as_io)?;
+        for line in BufReader::new(self.records).lines() {
+            let row = layout.row(&record::members(&line?).unwrap_or_default());
+            table.write_record(row).map_err(as_io)?;
+        }
+        table.flush()
+    }
+}

@@ -1,0 +1,155 @@
+//! `seachange collection list`, `show`, `rules` and `drop`.
+
+use std::path::PathBuf;
+
+use client::wire::limits::COMMAND_BYTES_MAX;
+use client::wire::{CollectionChanged, CollectionList};
+use client::{HttpRequest, HttpResponse};
+use environment::Environment;
+use serde::Deserialize;
+
+use super::api::{self, Collection};
+use crate::cli::connection::ClusterFlags;
+use crate::cli::exit::CliError;
+use crate::cli::{confirmation, home, output};
+
+/// Flags of `collection show`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  seachange collection show books")]
+pub struct ShowArguments {
+    /// Collection name
+    pub collection: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `collection rules`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange collection rules books '{\"indexes\":[{\"name\":\"tags\",\"fields\":[\"tags/*\"]}],\"versions\":10}'
+
+The rules are a JSON object with indexes, schema, versions, versions_for_ms and expire_after_ms. A rule that you omit is
+removed. To change one rule, edit the output of `seachange collection show`.")]
+pub struct SetArguments {
+    /// Collection name
+    pub collection: String,
+    /// All rules of the collection, as JSON
+    #[arg(required_unless_present = "file", conflicts_with = "file")]
+    pub rules: Option<String>,
+    /// File with the rules; - reads standard input
+    #[arg(long, value_name = "FILE", value_parser = home::path())]
+    pub file: Option<PathBuf>,
+    /// Confirm that existing documents may expire earlier than before
+    #[arg(long)]
+    pub shorten_expiry: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `collection drop`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange collection drop books
+
+Without --permanent, the documents are retained, and reappear if the collection is created again.")]
+pub struct DropArguments {
+    /// Collection name
+    pub collection: String,
+    /// Permanently delete the documents, with their versions and files
+    #[arg(long)]
+    pub permanent: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+pub(super) async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let list: CollectionList = cluster.admin(environment)?.http().get_json("/v1/collections").await?;
+    let if_empty = "There are no collections. The first write to a collection creates it.";
+    let heading = ["collection", "indexes", "schema", "versions", "expiry"];
+    cluster.print_list(&list.collections, if_empty, heading, |collection| {
+        let rules = &collection.rules;
+        let duration = |ms| humantime::format_duration(std::time::Duration::from_millis(ms)).to_string();
+        let indexes = rules.indexes.iter().map(|index| index.name.as_str());
+        let versions = [
+            rules.versions.map(output::grouped),
+            rules.versions_for_ms.map(|ms| format!("for {}", duration(ms))),
+        ];
+        [
+            collection.name.clone(),
+            indexes.collect::<Vec<_>>().join(", "),
+            if rules.schema.is_some() { "yes" } else { "no" }.to_owned(),
+            versions.into_iter().flatten().collect::<Vec<_>>().join(" "),
+            rules.expire_after_ms.map(duration).unwrap_or_default(),
+        ]
+    })
+}
+
+impl ShowArguments {
+    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let collection = Collection::new(&self.collection, &self.cluster, environment)?;
+        let described = collection.describe().await?;
+        self.cluster
+            .print(&described, serde_json::to_string_pretty(&described.rules)?)
+    }
+}
+
+impl SetArguments {
+    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let rules = api::body(self.rules.as_deref(), self.file.as_deref(), COMMAND_BYTES_MAX)?;
+        if rules.trim_ascii().is_empty() {
+            return Err(CliError::usage("the rules are empty; nothing was done", "Use {} for no rules.").into());
+        }
+        let collection = Collection::for_change(&self.collection, &self.cluster, environment)?;
+        let path = collection.path("", &[("shorten_expiry", self.shorten_expiry.then(|| true.to_string()))]);
+        let response = collection.send(&HttpRequest::put(path, rules)).await?;
+        print_change(&self.cluster, &response, "has the new rules")
+    }
+}
+
+impl DropArguments {
+    pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let outcome = if self.permanent {
+            "is dropped, and its documents are deleted permanently"
+        } else {
+            "is dropped, and its documents are retained"
+        };
+        if !self.yes && !confirmation::prompt(&format!("Collection {} {outcome}. Continue?", self.collection))? {
+            return Err(CliError::failed("nothing was dropped", "")
+                .with_code("not_confirmed")
+                .into());
+        }
+        let collection = Collection::for_change(&self.collection, &self.cluster, environment)?;
+        let path = collection.path("", &[("for_good", self.permanent.then(|| true.to_string()))]);
+        print_change(
+            &self.cluster,
+            &collection.send(&HttpRequest::delete(path)).await?,
+            outcome,
+        )
+    }
+}
+
+fn print_change(cluster: &ClusterFlags, response: &HttpResponse, outcome: &str) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Warnings {
+        #[serde(default)]
+        warnings: Vec<String>,
+    }
+    if cluster.json {
+        return output::json(&json::parse(&response.body)?);
+    }
+    api::print_warnings(&response.json::<Warnings>()?.warnings);
+    let CollectionChanged { name, change, done } = response.json()?;
+    output::line(match (done, change) {
+        (true, None) => format!("collection {name} is unchanged"),
+        (true, Some(_)) => format!("collection {name} {outcome}"),
+        (false, None) => format!("an earlier change of collection {name} continues in the background"),
+        (false, Some(change)) => {
+            format!("the change of collection {name} continues in the background: seachange change watch {change}")
+        }
+    })
+}
