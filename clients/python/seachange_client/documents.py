@@ -1,6 +1,6 @@
 """Collections of JSON documents and files."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, NotRequired, TypedDict, TypeVar
 
@@ -45,7 +45,7 @@ class Written:
 class Write(TypedDict):
     """One write of `Collection.bulk`."""
 
-    how: Literal["create", "replace", "merge", "delete"]
+    how: Literal["create", "replace", "merge", "patch", "delete"]
     id: NotRequired[str | None]
     document: NotRequired[Any]
     if_match: NotRequired[list[str] | None]
@@ -68,6 +68,7 @@ class Collection(Generic[T]):
     def scan(
         self,
         *,
+        filter: Mapping[str, Any] | None = None,
         index: str | None = None,
         equals: Any = None,
         prefix: str | None = None,
@@ -77,12 +78,33 @@ class Collection(Generic[T]):
         limit: int | None = None,
         stale: bool = False,
     ) -> Iterator[Document[T]]:
-        """Yields documents in the order of their ids, or of `index`. The bounds are those of a table's scans."""
-        bounds = wire.index_bounds(equals, start, end)
-        if index is None:
-            bounds |= {"start": start, "end": end}
-        bounds |= {"by": index, "prefix": prefix, "reverse": reverse}
-        return self._documents(("documents",), bounds | wire.consistency(stale), limit)
+        """Yields the documents that match `filter`, in the order of their ids or of `index`.
+
+        The bounds are those of a table's scans.
+        """
+        search = _search(filter, index, equals, prefix, start, end) | {"reverse": reverse}
+        return self._documents(("documents",), search | wire.consistency(stale), limit)
+
+    def count(
+        self,
+        *,
+        filter: Mapping[str, Any] | None = None,
+        index: str | None = None,
+        equals: Any = None,
+        prefix: str | None = None,
+        start: Any = None,
+        end: Any = None,
+        stale: bool = False,
+    ) -> int:
+        """Returns the number of documents that `scan` would yield. A large collection takes several requests."""
+        search = _search(filter, index, equals, prefix, start, end) | wire.consistency(stale)
+        total = 0
+        while True:
+            page = self._cluster.get(wire.path(*self._segments, "count") + wire.query(search))
+            total += int(page["count"])
+            if not page["more"]:
+                return total
+            search["cursor"] = page["next"]
 
     def versions(self, id: str) -> Iterator[Document[T]]:
         """Yields the document and its retained versions, newest first."""
@@ -98,6 +120,18 @@ class Collection(Generic[T]):
     def merge(self, id: str, patch: Any, *, if_match: str | None = None, expires_at_ms: int | None = None) -> Written:
         """Applies a JSON merge patch (RFC 7396)."""
         return self._write({"how": "merge", "id": id, "document": patch, "expires_at_ms": expires_at_ms}, if_match)
+
+    def patch(
+        self,
+        id: str,
+        operations: Sequence[Mapping[str, Any]],
+        *,
+        if_match: str | None = None,
+        expires_at_ms: int | None = None,
+    ) -> Written:
+        """Applies a JSON Patch (RFC 6902). A `test` that is not met fails with `precondition_failed`."""
+        document = [dict(operation) for operation in operations]
+        return self._write({"how": "patch", "id": id, "document": document, "expires_at_ms": expires_at_ms}, if_match)
 
     def delete(self, id: str, *, if_match: str | None = None) -> None:
         self._write({"how": "delete", "id": id}, if_match)
@@ -148,6 +182,15 @@ class Collection(Generic[T]):
         self, route: tuple[str, ...], parameters: dict[str, Parameter], limit: int | None
     ) -> Iterator[Document[T]]:
         return map(_document, self._cluster.pages(wire.path(*self._segments, *route), parameters, "documents", limit))
+
+
+def _search(
+    filter: Mapping[str, Any] | None, index: str | None, equals: Any, prefix: str | None, start: Any, end: Any
+) -> dict[str, Parameter]:
+    bounds = wire.index_bounds(equals, start, end)
+    if index is None:
+        bounds |= {"start": start, "end": end}
+    return bounds | {"by": index, "prefix": prefix, "filter": None if filter is None else wire.encode(dict(filter))}
 
 
 def _document(record: dict[str, Any]) -> Document[Any]:

@@ -30,14 +30,30 @@ export interface WriteOptions {
 }
 /** One write of `Collection.bulk`. */
 export interface Write extends WriteOptions {
-    how: "create" | "replace" | "merge" | "delete";
+    how: "create" | "replace" | "merge" | "patch" | "delete";
     id?: string;
     document?: unknown;
 }
 export interface DocumentScanOptions extends IndexScanOptions {
     /** The index to search and sort by. Without it, the bounds apply to the id. */
     index?: string;
+    /** Conditions on the documents' fields, such as `{ year: { $gte: 1960 } }`. */
+    filter?: Record<string, unknown>;
 }
+export type DocumentCountOptions = Omit<DocumentScanOptions, "limit" | "reverse">;
+/** One operation of a JSON Patch (RFC 6902). */
+export type PatchOperation = {
+    op: "add" | "replace" | "test";
+    path: string;
+    value: unknown;
+} | {
+    op: "move" | "copy";
+    path: string;
+    from: string;
+} | {
+    op: "remove";
+    path: string;
+};
 /** Documents are written exactly once. */
 export declare class Collection<T = unknown> {
     #private;
@@ -45,8 +61,10 @@ export declare class Collection<T = unknown> {
     constructor(cluster: Cluster, session: Session, name: string);
     /** Returns `undefined` if the document does not exist. Fails with `unknown_table` if the collection does not. */
     get(id: string, options?: ReadOptions): Promise<Document<T> | undefined>;
-    /** Yields documents in the order of their ids, or of an index. */
+    /** Yields the documents that match the filter, in the order of their ids or of an index. */
     scan(options?: DocumentScanOptions): AsyncGenerator<Document<T>, void>;
+    /** Returns the number of documents that `scan` would yield. A large collection takes several requests. */
+    count(options?: DocumentCountOptions): Promise<number>;
     /** Yields the document and its retained versions, newest first. */
     versions(id: string): AsyncGenerator<Document<T>, void>;
     /** Stores a document that must not exist yet. Without `id`, the cluster generates one. */
@@ -57,6 +75,8 @@ export declare class Collection<T = unknown> {
     put(id: string, document: T, options?: WriteOptions): Promise<Written>;
     /** Applies a JSON merge patch (RFC 7396). */
     merge(id: string, patch: unknown, options?: WriteOptions): Promise<Written>;
+    /** Applies a JSON Patch (RFC 6902). A `test` that is not met fails with `precondition_failed`. */
+    patch(id: string, operations: readonly PatchOperation[], options?: WriteOptions): Promise<Written>;
     delete(id: string, options?: Pick<WriteOptions, "ifMatch">): Promise<void>;
     /** Applies all writes, or none of them. */
     bulk(writes: readonly Write[], { key }?: {
@@ -73,6 +93,7 @@ export declare class Collection<T = unknown> {
     }): Promise<{
         done: boolean;
         change?: number;
+        warnings?: string[];
     }>;
     /** Drops the collection. Its documents are deleted only with `permanently`. */
     drop(options?: {

@@ -1,4 +1,5 @@
 import { unless } from "./errors.js";
+import { stringifyJson } from "./json.js";
 import * as wire from "./wire.js";
 /** Documents are written exactly once. */
 export class Collection {
@@ -16,12 +17,21 @@ export class Collection {
         const first = await this.#documents([], { ...wire.onlyKey(id), ...wire.consistency(options) }, 1).next();
         return first.done ? undefined : first.value;
     }
-    /** Yields documents in the order of their ids, or of an index. */
+    /** Yields the documents that match the filter, in the order of their ids or of an index. */
     scan(options = {}) {
-        const { index, prefix, reverse, limit } = options;
-        const bound = (value) => index === undefined && typeof value === "string" ? value : wire.indexBound(value);
-        const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
-        return this.#documents([], { by: index, equals, prefix, start, end, reverse, ...wire.consistency(options) }, limit);
+        return this.#documents([], { ...search(options), reverse: options.reverse }, options.limit);
+    }
+    /** Returns the number of documents that `scan` would yield. A large collection takes several requests. */
+    async count(options = {}) {
+        const parameters = search(options);
+        let total = 0;
+        do {
+            const path = this.#path("count") + wire.query(parameters);
+            const page = await this.#cluster.get(path);
+            total += page.count;
+            parameters.cursor = page.next;
+        } while (parameters.cursor !== undefined);
+        return total;
     }
     /** Yields the document and its retained versions, newest first. */
     versions(id) {
@@ -37,6 +47,10 @@ export class Collection {
     /** Applies a JSON merge patch (RFC 7396). */
     merge(id, patch, options = {}) {
         return this.#write({ ...options, how: "merge", id, document: patch });
+    }
+    /** Applies a JSON Patch (RFC 6902). A `test` that is not met fails with `precondition_failed`. */
+    patch(id, operations, options = {}) {
+        return this.#write({ ...options, how: "patch", id, document: operations });
     }
     async delete(id, options = {}) {
         await this.#write({ ...options, how: "delete", id });
@@ -87,6 +101,13 @@ export class Collection {
             yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
         }
     }
+}
+function search(options) {
+    const { index, prefix } = options;
+    const bound = (value) => (index === undefined && typeof value === "string" ? value : wire.indexBound(value));
+    const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
+    const filter = options.filter && stringifyJson(options.filter);
+    return { by: index, equals, prefix, start, end, filter, ...wire.consistency(options) };
 }
 async function readFile(exchange) {
     const data = await exchange.read();

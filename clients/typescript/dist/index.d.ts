@@ -1,5 +1,5 @@
 export { Application, Client, type ClientOptions, type SendOptions } from "./client.js";
-export { Collection, type Document, type DocumentScanOptions, type StoredFile, type Write, type WriteOptions, type Written, } from "./documents.js";
+export { Collection, type Document, type DocumentCountOptions, type DocumentScanOptions, type PatchOperation, type StoredFile, type Write, type WriteOptions, type Written, } from "./documents.js";
 export { Failed, OutcomeUnknown, type Problem, Refused, SeachangeError, Unavailable } from "./errors.js";
 export { type Integer, parseJson, stringifyJson } from "./json.js";
 export type { IdempotencyKey } from "./session.js";

@@ -1,6 +1,7 @@
 // Collections of JSON documents and files.
 import type { Cluster } from "./cluster.js";
 import { unless } from "./errors.js";
+import { stringifyJson } from "./json.js";
 import type { IdempotencyKey, Session } from "./session.js";
 import type { IndexScanOptions } from "./tables.js";
 import type { Exchange } from "./transport.js";
@@ -39,7 +40,7 @@ export interface WriteOptions {
 
 /** One write of `Collection.bulk`. */
 export interface Write extends WriteOptions {
-  how: "create" | "replace" | "merge" | "delete";
+  how: "create" | "replace" | "merge" | "patch" | "delete";
   id?: string;
   document?: unknown;
 }
@@ -47,7 +48,17 @@ export interface Write extends WriteOptions {
 export interface DocumentScanOptions extends IndexScanOptions {
   /** The index to search and sort by. Without it, the bounds apply to the id. */
   index?: string;
+  /** Conditions on the documents' fields, such as `{ year: { $gte: 1960 } }`. */
+  filter?: Record<string, unknown>;
 }
+
+export type DocumentCountOptions = Omit<DocumentScanOptions, "limit" | "reverse">;
+
+/** One operation of a JSON Patch (RFC 6902). */
+export type PatchOperation =
+  | { op: "add" | "replace" | "test"; path: string; value: unknown }
+  | { op: "move" | "copy"; path: string; from: string }
+  | { op: "remove"; path: string };
 
 interface DocumentRecord<T> extends Pick<Document<T>, "id" | "document" | "version" | "etag"> {
   changed_ms: number;
@@ -76,13 +87,22 @@ export class Collection<T = unknown> {
     return first.done ? undefined : first.value;
   }
 
-  /** Yields documents in the order of their ids, or of an index. */
+  /** Yields the documents that match the filter, in the order of their ids or of an index. */
   scan(options: DocumentScanOptions = {}): AsyncGenerator<Document<T>, void> {
-    const { index, prefix, reverse, limit } = options;
-    const bound = (value: unknown) =>
-      index === undefined && typeof value === "string" ? value : wire.indexBound(value);
-    const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
-    return this.#documents([], { by: index, equals, prefix, start, end, reverse, ...wire.consistency(options) }, limit);
+    return this.#documents([], { ...search(options), reverse: options.reverse }, options.limit);
+  }
+
+  /** Returns the number of documents that `scan` would yield. A large collection takes several requests. */
+  async count(options: DocumentCountOptions = {}): Promise<number> {
+    const parameters = search(options);
+    let total = 0;
+    do {
+      const path = this.#path("count") + wire.query(parameters);
+      const page = await this.#cluster.get<{ count: number; next?: string }>(path);
+      total += page.count;
+      parameters.cursor = page.next;
+    } while (parameters.cursor !== undefined);
+    return total;
   }
 
   /** Yields the document and its retained versions, newest first. */
@@ -102,6 +122,11 @@ export class Collection<T = unknown> {
   /** Applies a JSON merge patch (RFC 7396). */
   merge(id: string, patch: unknown, options: WriteOptions = {}): Promise<Written> {
     return this.#write({ ...options, how: "merge", id, document: patch });
+  }
+
+  /** Applies a JSON Patch (RFC 6902). A `test` that is not met fails with `precondition_failed`. */
+  patch(id: string, operations: readonly PatchOperation[], options: WriteOptions = {}): Promise<Written> {
+    return this.#write({ ...options, how: "patch", id, document: operations });
   }
 
   async delete(id: string, options: Pick<WriteOptions, "ifMatch"> = {}): Promise<void> {
@@ -140,7 +165,7 @@ export class Collection<T = unknown> {
   async setRules(
     rules: object,
     options: { shortenExpiry?: boolean } = {},
-  ): Promise<{ done: boolean; change?: number }> {
+  ): Promise<{ done: boolean; change?: number; warnings?: string[] }> {
     const path = this.#path() + wire.query({ shorten_expiry: options.shortenExpiry });
     return this.#cluster.json({ method: "PUT", path, retry: "never", ...wire.jsonBody(rules) });
   }
@@ -166,6 +191,14 @@ export class Collection<T = unknown> {
       yield { id, document, version, etag, changedMs, expiresAtMs, contentType: value?.media };
     }
   }
+}
+
+function search(options: DocumentCountOptions): wire.Parameters {
+  const { index, prefix } = options;
+  const bound = (value: unknown) => (index === undefined && typeof value === "string" ? value : wire.indexBound(value));
+  const [equals, start, end] = [options.equals, options.start, options.end].map(bound);
+  const filter = options.filter && stringifyJson(options.filter);
+  return { by: index, equals, prefix, start, end, filter, ...wire.consistency(options) };
 }
 
 async function readFile(exchange: Exchange): Promise<StoredFile> {

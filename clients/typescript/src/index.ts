@@ -2,7 +2,9 @@ export { Application, Client, type ClientOptions, type SendOptions } from "./cli
 export {
   Collection,
   type Document,
+  type DocumentCountOptions,
   type DocumentScanOptions,
+  type PatchOperation,
   type StoredFile,
   type Write,
   type WriteOptions,

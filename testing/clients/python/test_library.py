@@ -103,6 +103,13 @@ class Operations(Case):
         books.bulk([{"how": "create", "id": f"n{number:04}", "document": {}} for number in range(1100)])
         self.assertEqual([int(found.id[1:]) for found in books.scan(start="n", limit=1050)], list(range(1050)))
         self.assertEqual([found.id for found in books.scan(index="year", equals=1966)], ["dune"])
+        books.patch("dune", [{"op": "add", "path": "/tags", "value": ["a b"]}])
+        stale_test = [{"op": "test", "path": "/sold", "value": LARGE - 1}]
+        self.fails(Failed, "precondition_failed", books.patch, "dune", stale_test)
+        self.assertEqual([found.id for found in books.scan(filter={"tags/*": "a b", "sold": LARGE})], ["dune"])
+        for start in range(0, 9000, 4500):
+            books.bulk([{"how": "create", "id": f"m{start + number}", "document": {}} for number in range(4500)])
+        self.assertEqual((books.count(), books.count(prefix="n", filter={"year": None})), (10101, 1100))
         books.put("..", {}, expires_at_ms=4 * 10**12)
         self.assertEqual(books.get("..").expires_at_ms, 4 * 10**12)
         books.delete("..")

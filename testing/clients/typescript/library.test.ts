@@ -91,6 +91,14 @@ test("documents and files", async () => {
   await books.bulk(ids.map((id) => ({ how: "create", id, document: {} })));
   assert.deepEqual(await collect(books.scan({ start: "n", limit: 1050 }), (found) => found.id), ids.slice(0, 1050));
   assert.deepEqual(await collect(books.scan({ index: "year", equals: 1966 }), (found) => found.id), ["dune"]);
+  await books.patch("dune", [{ op: "add", path: "/tags", value: ["a b"] }]);
+  await fails("Failed", "precondition_failed", books.patch("dune", [{ op: "test", path: "/sold", value: 0 }]));
+  const filter = { "tags/*": "a b", sold: LARGE };
+  assert.deepEqual(await collect(books.scan({ filter }), (found) => found.id), ["dune"]);
+  for (const prefix of ["l", "m"]) {
+    await books.bulk(range(4500).map((number) => ({ how: "create", id: `${prefix}${number}`, document: {} })));
+  }
+  assert.deepEqual([await books.count(), await books.count({ prefix: "n", filter: { year: null } })], [10101, 1100]);
   await books.put("..", {}, { expiresAtMs: 4e12 });
   assert.equal((await books.get(".."))?.expiresAtMs, 4e12);
   await books.delete("..");
