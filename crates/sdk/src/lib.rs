@@ -12,7 +12,10 @@
 #![warn(missing_docs)]
 
 mod application;
+mod base64;
 mod blob;
+mod call;
+mod call_result;
 mod caller;
 mod context;
 mod host;
@@ -35,6 +38,8 @@ pub mod testing;
 
 pub use application::Application;
 pub use blob::Blob;
+pub use call::Call;
+pub use call_result::{CallOutcome, CallResponse, CallResult, GaveUp};
 pub use caller::Caller;
 pub use context::Context;
 pub use host::Host;

@@ -1,5 +1,6 @@
 //! An in-memory host for unit tests of applications.
 
+mod calls;
 mod indexes;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Caller;
+use crate::call::CALLS;
 use crate::caller::CALLER;
 use crate::context::CONFIG;
 use crate::table::expiry_of;
@@ -16,6 +18,8 @@ use crate::timer::{TIMERS, VERSION_PREFIX};
 use crate::{Application, Command, Context, Host, Migration, Query, Refusal};
 
 use indexes::{Index, is_within};
+
+pub use calls::PendingCall;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -65,6 +69,7 @@ pub struct MemoryHost {
     random: u64,
     read_only: bool,
     indexes: Vec<Index>,
+    endpoints: Vec<String>,
 }
 
 impl MemoryHost {
@@ -73,7 +78,7 @@ impl MemoryHost {
     pub fn new(tables: &[&str], streams: &[&str]) -> Self {
         let names = tables.iter().map(|name| (*name).to_owned());
         let names = names.chain(tables.iter().map(|name| expiry_of(name)));
-        let names = names.chain([TIMERS, CONFIG, CALLER].map(str::to_owned));
+        let names = names.chain([TIMERS, CALLS, CONFIG, CALLER].map(str::to_owned));
         MemoryHost {
             tables: names.map(|name| (name, Rows::new())).collect(),
             streams: streams.iter().map(|name| (*name).to_owned()).collect(),
@@ -83,6 +88,7 @@ impl MemoryHost {
             random: 0,
             read_only: false,
             indexes: Vec::new(),
+            endpoints: Vec::new(),
         }
     }
 
@@ -361,6 +367,9 @@ impl Host for MemoryHost {
 
     fn put(&mut self, table: &str, key: &[u8], document: &[u8]) {
         self.check_writable("put");
+        if table == CALLS {
+            self.check_call(document);
+        }
         self.rows_mut(table).insert(key.to_vec(), document.to_vec());
         self.keep_row(table, key);
     }
