@@ -8,6 +8,7 @@
 
 pub mod apply;
 pub mod apps;
+pub mod calls;
 pub mod change;
 mod command;
 pub mod kafka;
@@ -92,6 +93,7 @@ pub use outcome::decision::{Decision, refused};
 pub use outcome::excerpt::truncate_middle;
 pub use outcome::failure::{Cause, Failure, FailureCode, Removed, TransformFailure};
 pub use outcome::reply::{Outcome, Reply};
+pub use ports::calls::{CallAttempts, CallOverview, OldestCall};
 pub use ports::stop::Stop;
 pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BackupStatus, BatchPage, Call, CallError,

@@ -104,6 +104,22 @@ pub const TIMER_RETRY_MS_MIN: u64 = 1000;
 pub const TIMER_RETRY_MS_MAX: u64 = 60 * 60 * 1000;
 /// The maximum number of an application's failed timers that one entry reschedules or cancels.
 pub const TIMER_RETRY_BATCH_MAX: usize = 64;
+/// The maximum number of an application's pending and failed calls.
+pub const CALLS_MAX: u64 = 100_000;
+/// The size of an application's pending and failed calls beyond which it cannot request another one.
+pub const CALLS_BYTES_MAX: u64 = 256 << 20;
+/// The maximum number of calls that one entry updates, retries or cancels.
+pub const CALLS_OF_ENTRY_MAX: usize = 256;
+/// The maximum length of a call's path and query.
+pub const CALL_PATH_BYTES_MAX: usize = 8 << 10;
+/// The maximum number of headers that a call sets, and of response headers that it selects.
+pub const CALL_HEADERS_MAX: usize = 32;
+/// The maximum total size of a call's request headers, and of the response headers in its result.
+pub const CALL_HEADER_BYTES_MAX: usize = 8 << 10;
+/// The size at which the body of a call's response is truncated.
+pub const CALL_RESPONSE_BYTES_MAX: usize = 1 << 20;
+/// The longest time between the request for a call and its deadline.
+pub const CALL_WITHIN_MS_MAX: u64 = 30 * 24 * 60 * 60 * 1000;
 /// The maximum number of commands in an entry.
 pub const ENTRY_COMMANDS_MAX: usize = 4096;
 /// The maximum size of an entry.

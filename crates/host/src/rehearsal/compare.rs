@@ -212,12 +212,18 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// Compares timers by key, and the expiry times of rows.
+    /// Compares timers and calls by key, and the expiry times of rows.
     fn schedules(&mut self, real: &TrialResult, new: &TrialResult) {
         for (key, old) in &real.schedule.timers {
             let new = new.schedule.timers.get(key).and_then(Option::as_ref);
             let key = lossy_string(key);
             let location = Location::of(Aspect::Timers, self.trial.command, &key);
+            self.documents(location, old.as_ref(), new);
+        }
+        for (key, old) in &real.schedule.calls {
+            let new = new.schedule.calls.get(key).and_then(Option::as_ref);
+            let key = lossy_string(key);
+            let location = Location::of(Aspect::Calls, self.trial.command, &key);
             self.documents(location, old.as_ref(), new);
         }
         for (row_id, old) in &real.schedule.expiries {
@@ -571,6 +577,18 @@ mod tests {
             check(set(minute), set(None), &["timers:put/at_ms"]),
             r#"timers:put seat: {"at_ms":60} → none"#
         );
+    }
+
+    #[test]
+    fn calls_are_compared_by_key() {
+        let call = |cents: u32| {
+            let (mut end, request) = (applied(""), format!(r#"{{"json":{{"cents":{cents}}}}}"#));
+            end.schedule.calls.insert(bytes("charge"), Some(request.into()));
+            end
+        };
+        assert_eq!(check(call(7), call(7), &[]), "equal");
+        assert_eq!(check(call(7), call(700), &[]), "calls:put/json/cents charge: 7 → 700");
+        assert_eq!(check(call(7), call(700), &["calls:put/json"]), "as expected");
     }
 
     #[test]

@@ -263,9 +263,9 @@ fn encode_effects(trial: &Trial<'_>) -> Vec<u8> {
         put_bytes(key, &mut bytes);
         put_bytes(document.as_deref().unwrap_or_default(), &mut bytes);
     }
-    for (key, timer) in &schedule.timers {
+    for (key, document) in schedule.timers.iter().chain(&schedule.calls) {
         put_bytes(key, &mut bytes);
-        timer.encode(&mut bytes);
+        document.encode(&mut bytes);
     }
     for (position, at) in &schedule.expiries {
         position.encode(&mut bytes);

@@ -12,8 +12,8 @@ use crate::security::{backups, certificates};
 use crate::state::machine::{Machine, World};
 use crate::state::system::MODULE_TABLE;
 use crate::{
-    Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, DropModule, Genesis, Index, Level, Module,
-    ModuleChunk, RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
+    Body, Caller, Catalog, ChangeSetting, Comparison, Decision, Digest, DropModule, Feature, Genesis, Index, Level,
+    Module, ModuleChunk, RaiseWithout, ReportDigest, Row, RowHash, Stop, limits, refused,
 };
 
 const NO_CLUSTER: &str = "the cluster is not initialized: its first log entry is missing";
@@ -74,6 +74,9 @@ impl Machine {
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
+            calls @ (Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_)) => {
+                self.apply_to_calls(index, calls, world)?
+            }
             between @ (Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
@@ -87,6 +90,28 @@ impl Machine {
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
+    }
+
+    fn apply_to_calls(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
+        match body {
+            // The leader does not propose these entries below the level, but the level's behavior must not depend on that.
+            _ if !self.catalog.has(Feature::Calls) => Ok(refused("level_too_low", "calls require cluster level 3")),
+            Body::UpdateCalls(updates) => self.update_calls(index, updates, world),
+            Body::ResolveCalls(request) => self.resolve_calls(index, &request, world),
+            Body::PauseCalls(request) => Ok(crate::calls::pause(self.catalog_mut(), index, request)),
+            other => misrouted(&other),
+        }
+    }
+
+    /// Returns the refusal of a plan that drops a command which the results of calls need.
+    pub(super) fn strands_calls(&self, body: &Body) -> Option<Decision> {
+        let (plan, contract) = match body {
+            Body::PlanApplication(plan) => (plan, None),
+            Body::PlanWithSafeguards(planned) => (&planned.plan, planned.safeguards.contract.as_deref()),
+            _ => return None,
+        };
+        let reason = self.calls.obstacle(&self.catalog, &plan.manifest, contract)?;
+        Some(refused("commands_dropped", reason))
     }
 
     /// Applies an entry that belongs to a migration or a takeover.

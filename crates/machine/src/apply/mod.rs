@@ -63,7 +63,8 @@ impl Machine {
         let audit_record = audited.and_then(|_| self.audit_record(&body));
         let refusal = by.as_ref().and_then(|by| self.check_permission(by, &body));
         let may_archive = archive::follows(&body);
-        let decision = match refusal.or_else(|| self.not_serving(&body)) {
+        let refusal = refusal.or_else(|| self.not_serving(&body));
+        let decision = match refusal.or_else(|| self.strands_calls(&body)) {
             Some(refusal) => refusal,
             None => self.apply_with_requester(index, by.as_ref(), body, world)?,
         };
@@ -123,6 +124,12 @@ impl Machine {
         }
         if let Body::Kafka(requests) = body {
             self.require_kafka(requests, world)?;
+        }
+        if let Body::UpdateCalls(updates) = body {
+            self.require_calls(updates, world)?;
+        }
+        if let Body::ResolveCalls(request) = body {
+            self.require_code_of(&request.application, world)?;
         }
         if let Body::Replicate(request) = body {
             self.require_replication_code(request, world)?;

@@ -24,6 +24,7 @@ impl Machine {
             usage: UsageStore::load(rows)?,
             kafka: crate::kafka::State::load(rows)?,
             tiering: Arc::new(crate::tiering::State::load(rows)?),
+            calls: Arc::new(crate::calls::State::load(rows)?),
             timer_next: next_due(rows)?,
             ..Machine::default()
         };

@@ -88,6 +88,7 @@ pub(super) fn store_contract(catalog: &mut Catalog, name: &str, version: Version
         .active_version(TRANSFORM)
         .map(|version| version.manifest.version);
     contract.transform = transform.filter(|_| contract.programs().next().is_some());
+    catalog.cluster.calls.is_used |= !contract.endpoints.is_empty();
     let versions = catalog.contracts.entry(name.to_owned()).or_default();
     versions.insert(version, contract);
 }

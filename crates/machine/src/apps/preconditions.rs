@@ -163,7 +163,7 @@ pub(super) fn check_safeguards(
     }
     if let Some(feature) = safeguards.differences_need().filter(|feature| !catalog.has(*feature)) {
         let reason = format!(
-            "expected differences in timers or expiry times require cluster level {}: raise it first (seachange level raise)",
+            "expected differences in timers, expiry times or calls require cluster level {}: raise it first (seachange level raise)",
             feature.level()
         );
         return Err(refused("level_too_low", reason));
@@ -319,6 +319,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         let what = match feature {
             Feature::Indexes => "the manifest declares indexes",
             Feature::Moves => "the manifest declares table moves",
+            Feature::Calls => "the manifest declares endpoints",
             Feature::InternalCommands => "the manifest declares internal commands",
             _ => "the manifest declares a configuration",
         };

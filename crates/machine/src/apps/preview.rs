@@ -284,7 +284,7 @@ fn report_unknown_differences(
     checks: &mut Vec<Check>,
 ) {
     let has = |manifest: &Manifest, expected: &Expected| match expected.aspect {
-        Aspect::Reply | Aspect::Timers => manifest.command(&expected.name).is_some(),
+        Aspect::Reply | Aspect::Timers | Aspect::Calls => manifest.command(&expected.name).is_some(),
         Aspect::Events => manifest.streams.contains(&expected.name),
         Aspect::Rows | Aspect::WayBack | Aspect::Expiry => manifest.table(&expected.name).is_some(),
     };

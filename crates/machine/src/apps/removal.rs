@@ -88,6 +88,10 @@ impl Machine {
                 return Ok(Decision::Done { index });
             }
         }
+        left -= self.delete_calls(Some(name), left, world)?;
+        if left == 0 {
+            return Ok(Decision::Done { index });
+        }
         left -= self.delete_archive(name, left, world)?;
         if left == 0 || self.delete_timers(name, left, world)? == left {
             return Ok(Decision::Done { index });

@@ -1,4 +1,4 @@
-//! Internal commands, which timers can run and clients cannot send.
+//! Internal commands, which timers and the results of calls can run, and clients cannot send.
 
 use super::context::Tables;
 use crate::{Catalog, Failure, FailureCode, RequestView};
@@ -10,6 +10,8 @@ pub(crate) enum Origin {
     Client,
     /// One of the application's own timers.
     Timer,
+    /// The result of one of the application's calls.
+    Call,
 }
 
 impl Tables<'_> {
@@ -37,7 +39,7 @@ pub(crate) fn was_internal(catalog: &Catalog, request: &RequestView<'_>) -> bool
 #[cold]
 fn internal_command(application: &str, command: &str) -> Failure {
     let message = format!(
-        "command {command} of {application} was not run, because it is internal: only the application's timers can run it"
+        "command {command} of {application} was not run, because it is internal: only the application's timers and calls can run it"
     );
     Failure::new(FailureCode::PermissionDenied, message)
 }

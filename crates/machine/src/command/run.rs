@@ -303,6 +303,9 @@ impl Machine {
         if indexing.timers {
             self.timer_next = next_due(&*txn)?;
         }
+        if indexing.calls {
+            self.calls = crate::calls::model::State::load(&*txn)?.into();
+        }
         self.record_violations(&tables.version.manifest.application, *indexing);
         Ok(())
     }

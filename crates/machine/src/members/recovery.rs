@@ -23,6 +23,7 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
     for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
         feed.since = index;
     }
+    catalog.cluster.calls.continue_from_outdated_state();
     let own = catalog.cluster.id;
     catalog.cluster.service.mark_unresolved(own, index);
     Decision::Done { index }

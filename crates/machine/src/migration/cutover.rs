@@ -70,13 +70,14 @@ impl Machine {
 
     /// Resumes serving after the other cluster has been lost. The other cluster's activity since the handover is
     /// unknown, and any command that it may have executed must not run again. All sessions are therefore expired,
-    /// transactional producers are fenced, and timers that became due in the meantime are deleted.
+    /// transactional producers are fenced, timers that became due in the meantime are deleted, and calls are paused.
     fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
         self.fence_transactions(index, world)?;
         let catalog = self.catalog_mut();
         catalog.continue_indexes_of_successor(index);
+        catalog.cluster.calls.continue_from_outdated_state();
         catalog.cluster.service.fences += 1;
         catalog.cluster.service.serving = Serving::Here;
         catalog.cluster.service.successors.clear();

@@ -137,6 +137,7 @@ kinds! {
     Consumers "consumers" => CLIENT_STATE;
     PendingTimers "pending timers" => CLIENT_STATE;
     FailedTimers "failed timers" => CLIENT_STATE;
+    Calls "pending and failed calls" => CLIENT_STATE;
     Sessions "sessions" => CLIENT_STATE;
     Roles "roles" => CLIENT_STATE;
     Tokens "tokens" => CLIENT_STATE;
@@ -170,6 +171,7 @@ fields!(Machine {
     usage: [Statistics],
     kafka: [Topics, Producers, Groups, Members],
     tiering: [OffloadRecords],
+    calls: [],
     tracking: [Migrations],
     starts: [Streams, Topics, Feeds],
     starts_dirty: [],
@@ -242,6 +244,7 @@ fields!(ClusterCatalog {
     certificates: [Tls],
     backup_configurations: [Members],
     scram_sha512: [Tokens],
+    calls: [Calls],
 });
 
 const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
@@ -254,6 +257,7 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
         StateKind::ExpiryTimes,
     ],
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
+    ReservedTable::Calls => &[StateKind::Calls],
     ReservedTable::Tiering => &[StateKind::OffloadRecords],
     ReservedTable::ClientState | ReservedTable::Origins => &[StateKind::Migrations],
 };

@@ -1,6 +1,7 @@
 //! The interfaces of the state machine, as traits that other crates implement.
 
 mod applications;
+pub(crate) mod calls;
 mod cluster;
 mod commands;
 mod copy;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Pending, SubmitError};
+use crate::calls::model::CallId;
 use crate::migration::model::assessment::Finding;
 use crate::{Catalog, ClusterId, FaultTolerance, Index, Level, NodeId, PlanMembers, StateDigest, Term};
 
@@ -135,6 +136,10 @@ pub enum ProblemKind {
     KafkaLimit,
     /// A node cannot use the bucket of tiered storage.
     TieringFailing,
+    /// An application has failed calls.
+    CallsFailed,
+    /// Pending calls are paused, cannot be sent, or are old.
+    CallsDelayed,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.
@@ -255,6 +260,16 @@ pub trait Overview: Send + Sync {
     fn timer_backlog(&self) -> TimerBacklog {
         TimerBacklog::default()
     }
+    /// Returns the calls in this node's state. The default is for implementations that hold no state.
+    fn call_overview(&self) -> crate::CallOverview {
+        crate::CallOverview::default()
+    }
+
+    /// Returns this node's attempts to send a pending call, if it is the leader.
+    fn call_attempts(&self, _call: CallId) -> Option<crate::CallAttempts> {
+        None
+    }
+
     /// Returns the state of the continuous backup, if this node writes one.
     fn backup(&self) -> Option<BackupStatus> {
         None

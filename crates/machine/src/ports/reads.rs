@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Pending;
+use crate::calls::model::rows::{ListRequest, Page};
 use crate::migration::model::journal::{PageRequest, SourcePage};
 use crate::migration::model::topics::{TopicPage, TopicPageRequest};
 use crate::{Catalog, ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
@@ -235,6 +236,12 @@ pub trait Reads: Send + Sync {
     fn source_page(&self, application: String, request: PageRequest) -> Pending<'_, Result<SourcePage, ReadError>>;
     /// Reads the state of all plain topics and the requested records, as of this node's applied index.
     fn topic_page(&self, request: TopicPageRequest) -> Pending<'_, Result<TopicPage, ReadError>>;
+    /// Reads a page of an application's calls, as of this node's applied index. The default is for implementations that
+    /// hold no state.
+    fn list_calls(&self, _request: ListRequest) -> Pending<'_, Result<Page, ReadError>> {
+        Box::pin(std::future::ready(Ok(Page::default())))
+    }
+
     /// Returns the index that a read starting now must reflect to be linearizable. A quorum confirms the index.
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>>;
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied

@@ -63,17 +63,19 @@ pub struct TrialResult {
     /// The last value written under each table and key, or `None` for a delete. Tables that only the new version has
     /// are omitted.
     pub rows: BTreeMap<(String, Bytes), Option<Bytes>>,
-    /// The timers and row expiries. Empty unless both versions applied the command.
+    /// The timers, row expiries and calls. Empty unless both versions applied the command.
     pub schedule: Schedule,
 }
 
-/// The state, after a command, of each timer and row expiry that either version has changed.
+/// The state, after a command, of each timer, row expiry and call that either version has changed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     /// By key: a JSON object with `at_ms`, `command`, `version` and `payload`, or `None` if there is no such timer.
     pub timers: BTreeMap<Bytes, Option<Bytes>>,
     /// By table and key: the expiry time, or `None` if the row does not expire.
     pub expiries: BTreeMap<(String, Bytes), Option<TimeMs>>,
+    /// By key: the request with all of its defaults, or `None` if there is no such call.
+    pub calls: BTreeMap<Bytes, Option<Bytes>>,
 }
 
 /// A document that changes in a round trip through the old shape.

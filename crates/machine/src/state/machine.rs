@@ -68,6 +68,8 @@ pub struct Machine {
     pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
     pub(crate) tiering: Arc<crate::tiering::model::State>,
+    /// Caches the summary row of the call table.
+    pub(crate) calls: Arc<crate::calls::model::State>,
     pub(crate) tracking: Tracking,
     pub(crate) starts: Arc<BTreeMap<String, Offset>>,
     pub(crate) starts_dirty: bool,
@@ -87,7 +89,7 @@ pub struct Machine {
     pub(crate) timer_next: Option<TimeMs>,
     /// The due time of the timer whose command is running. `None` between commands.
     pub(crate) timer_due: Option<TimeMs>,
-    /// The commands that the last control entry ran for timers or Kafka clients.
+    /// The commands that the last control entry ran for timers, calls or Kafka clients.
     pub(crate) commands_run: Vec<(Request, Outcome)>,
     /// The end of the current hour of log time, and the tables whose write in this hour the catalog has already
     /// recorded.

@@ -55,6 +55,7 @@ pub fn restore_row(
     // Admissions and revocations remain, so that a restore does not let an excluded machine in.
     catalog.cluster.certificates.members.clear();
     catalog.cluster.backup_configurations.clear();
+    catalog.cluster.calls.continue_from_outdated_state();
     if catalog.cluster.admission.restricted {
         catalog.cluster.admission.names.insert(founder.name.clone());
     }

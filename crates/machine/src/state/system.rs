@@ -14,6 +14,7 @@ pub(crate) enum ReservedTable {
     Kafka = 5,
     Origins = 6,
     Tiering = 8,
+    Calls = 9,
     Archive = 15,
 }
 

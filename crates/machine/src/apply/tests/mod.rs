@@ -6,6 +6,7 @@ mod admission;
 mod advice;
 mod archive;
 mod backups;
+mod calls;
 mod collection;
 mod contract;
 mod conversion;

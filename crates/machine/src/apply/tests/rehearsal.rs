@@ -577,6 +577,7 @@ fn timers_and_expiries_are_rehearsed_at_level_3() {
     let schedule = |timer: Option<&'static str>, at| Schedule {
         timers: [("seat".into(), timer.map(Bytes::from))].into(),
         expiries: [(("notes".into(), "seat".into()), Some(TimeMs(at)))].into(),
+        calls: BTreeMap::new(),
     };
     let timer = r#"{"at_ms":60000,"command":"put","version":1,"payload":[7]}"#;
     assert_eq!(
@@ -585,6 +586,29 @@ fn timers_and_expiries_are_rehearsed_at_level_3() {
     );
     // Nodes of release 0.2.0 must compute the same digest of the findings.
     assert_eq!(rehearsed_hold(Level(2)), Default::default());
+}
+
+#[test]
+fn rehearsed_calls_are_compared_and_not_stored() {
+    let (mut fixture, change) = RehearsalRun::set_up();
+    let catalog = fixture.run.machine.catalog_mut();
+    catalog.cluster.level = Level(3);
+    let contract = Contract {
+        endpoints: ["bank".to_owned()].into(),
+        ..Contract::default()
+    };
+    catalog
+        .contracts
+        .insert("notes".into(), [(Version(2), contract)].into());
+    fixture.open(change, Index(0)).unwrap();
+    fixture.run.notes.act = Some(|_| Ok(()));
+    fixture.rehearser.notes.act = Some(super::calls::ONCE);
+    fixture.command("put", "");
+    let (old, new) = &fixture.rehearser.schedules;
+    assert_eq!(old.calls, [("once".into(), None)].into());
+    let new: serde_json::Value = serde_json::from_slice(new.calls[&b"once"[..]].as_ref().unwrap()).unwrap();
+    assert_eq!((&new["endpoint"], &new["method"]), (&"bank".into(), &"POST".into()));
+    assert_eq!(fixture.run.call_counts(), (0, 0));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::log::codec::Codec;
-use crate::manifest::Error;
+use crate::manifest::{Error, is_name};
 use crate::tables::model::{indexes, json, moves};
 use crate::{
     DeclaredDifference, Digest, EventContract, Feature, Manifest, TableIndex, TableMove, Version, limits, record,
@@ -32,8 +32,10 @@ pub struct Contract {
     pub moves: Vec<TableMove>,
     /// The configuration that the version's code can read: a JSON object, or an empty string.
     pub config: String,
-    /// Commands that only the application's timers can run.
+    /// Commands that only the application's timers and calls can run.
     pub internal: BTreeSet<String>,
+    /// The names of the endpoints that the version may call.
+    pub endpoints: BTreeSet<String>,
 }
 
 /// The schema of one payload version of a command.
@@ -101,6 +103,7 @@ impl Contract {
     pub(crate) fn needs(&self) -> Option<Feature> {
         // The first match is returned, so the highest level comes first.
         let needs = [
+            (!self.endpoints.is_empty(), Feature::Calls),
             (!self.internal.is_empty(), Feature::InternalCommands),
             (!self.indexes.is_empty(), Feature::Indexes),
             (!self.moves.is_empty(), Feature::Moves),
@@ -202,6 +205,7 @@ impl Contract {
             .iter()
             .try_for_each(|schema| self.check_schema(manifest, schema))?;
         self.check_differences()?;
+        self.check_endpoints()?;
         if let Some(name) = self.internal.iter().find(|name| manifest.command(name).is_none()) {
             return Err(Error(format!(
                 "internal command {name:?} is not listed under `commands`"
@@ -237,6 +241,20 @@ impl Contract {
             return refuse("another schema is declared for the same version");
         }
         Ok(())
+    }
+
+    fn check_endpoints(&self) -> Result<(), Error> {
+        let (count, max) = (self.endpoints.len(), limits::MANIFEST_ITEMS_MAX);
+        if count > max {
+            return Err(Error(format!("{count} endpoints exceed the limit of {max}")));
+        }
+        match self.endpoints.iter().find(|name| !is_name(name)) {
+            Some(name) => Err(Error(format!(
+                "invalid endpoint name {name:?}: use characters from a-z 0-9 - _, starting with a letter. The nodes' \
+                 configuration has the endpoint's URL"
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn check_differences(&self) -> Result<(), Error> {

@@ -72,24 +72,28 @@ pub enum Aspect {
     Timers,
     /// The expiry times of rows in the named table.
     Expiry,
+    /// The calls that the named command requests or cancels.
+    Calls,
 }
-numbered!(Aspect { Reply = 1, Events = 2, Rows = 3, WayBack = 4, Timers = 5, Expiry = 6 });
+numbered!(Aspect { Reply = 1, Events = 2, Rows = 3, WayBack = 4, Timers = 5, Expiry = 6, Calls = 7 });
 
 impl Aspect {
     /// Every aspect, with its keyword.
-    pub const ALL: [(Aspect, &str); 6] = [
+    pub const ALL: [(Aspect, &str); 7] = [
         (Aspect::Reply, "reply"),
         (Aspect::Events, "events"),
         (Aspect::Rows, "rows"),
         (Aspect::WayBack, "way-back"),
         (Aspect::Timers, "timers"),
         (Aspect::Expiry, "expiry"),
+        (Aspect::Calls, "calls"),
     ];
 
     pub(crate) fn needs(self) -> Option<Feature> {
         match self {
             Aspect::Reply | Aspect::Events | Aspect::Rows | Aspect::WayBack => None,
             Aspect::Timers | Aspect::Expiry => Some(Feature::RehearsedTimers),
+            Aspect::Calls => Some(Feature::Calls),
         }
     }
 
@@ -131,8 +135,8 @@ impl Expected {
 /// The error for text that does not describe an [`Expected`] difference.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid expected difference {0:?}: use reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND \
-     or expiry:TABLE. Append a JSON pointer, as in rows:accounts/balance, if only that part may differ"
+    "invalid expected difference {0:?}: use reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND, \
+     expiry:TABLE or calls:COMMAND. Append a JSON pointer, as in rows:accounts/balance, if only that part may differ"
 )]
 pub struct ParseExpectedError(String);
 
@@ -479,6 +483,7 @@ mod tests {
             "way-back:accounts",
             "timers:hold/at_ms",
             "expiry:holds",
+            "calls:pay/json/amount",
         ] {
             assert_eq!(text.parse::<Expected>().map(|it| it.to_string()), Ok(text.to_owned()));
         }

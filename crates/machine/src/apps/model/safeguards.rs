@@ -28,7 +28,7 @@ pub struct Safeguards {
     /// The version's contract, which is stored with the version once it is planned.
     ///
     /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
-    /// (moves), 14 (configuration) and 15 (internal commands).
+    /// (moves), 14 (configuration), 15 (internal commands) and 16 (endpoints).
     pub contract: Option<Box<Contract>>,
     /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
     /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
@@ -85,6 +85,7 @@ impl Codec for Safeguards {
             (13, unless_default(&parts.moves)),
             (14, unless_default(&parts.config)),
             (15, unless_default(&parts.internal)),
+            (16, unless_default(&parts.endpoints)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -117,6 +118,7 @@ impl Codec for Safeguards {
                 13 => safeguards.contract.get_or_insert_default().moves = Codec::decode(reader)?,
                 14 => safeguards.contract.get_or_insert_default().config = Codec::decode(reader)?,
                 15 => safeguards.contract.get_or_insert_default().internal = Codec::decode(reader)?,
+                16 => safeguards.contract.get_or_insert_default().endpoints = Codec::decode(reader)?,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -312,6 +314,7 @@ mod tests {
                                 .into_iter()
                                 .collect(),
                             internal: refusals_max.map(|_| "release".into()).into_iter().collect(),
+                            endpoints: refusals_max.map(|_| "payments".into()).into_iter().collect(),
                             config: refusals_max.map_or_else(String::new, |most| format!("{{\"most\":{most}}}")),
                             moves: refusals_max
                                 .map(|_| TableMove {

@@ -1,10 +1,14 @@
-//! The timers and row expiry times that result from a rehearsed command under each version.
+//! The timers, row expiry times and calls that result from a rehearsed command under each version.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::calls::model::StoredCall;
+use crate::calls::model::request::Request;
+use crate::calls::model::rows::{self, CALL_TABLE};
 use crate::command::context::{Tables, expiry_time};
+use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::tables::model::json;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
@@ -54,7 +58,27 @@ pub(super) fn schedules(
             }
         }
     }
+    let calls = rows::key_of(&manifest.application, "");
+    for (table, whole, _) in real.writes.all().chain(new.writes.all()) {
+        let Some(key) = whole.strip_prefix(&calls[..]).filter(|_| table == CALL_TABLE) else {
+            continue;
+        };
+        for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
+            let call = call_after(state, effects, whole)?;
+            schedule.calls.insert(Bytes::copy_from_slice(key), call);
+        }
+    }
     Ok(both)
+}
+
+/// Returns the normalized request of a call after a command.
+fn call_after(state: &dyn StateRead, effects: &Effects, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+    let row = match effects.writes.get(CALL_TABLE, key) {
+        Some(row) => row.clone(),
+        None => state.get(CALL_TABLE, key)?,
+    };
+    let call = row.and_then(|row| StoredCall::from_bytes(&row.document).ok());
+    Ok(call.and_then(|call| Some(Request::parse(&call.document).ok()?.normalized())))
 }
 
 /// The parts of a timer that determine what it does.

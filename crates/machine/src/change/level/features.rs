@@ -142,6 +142,8 @@ features! {
     KafkaListeners 3 "a node can advertise only one Kafka listener";
     /// Closed segments of streams and topics can be moved to object storage.
     TieredStorage 3 "all streams and topics must fit on each node's disk";
+    /// Applications can call other systems over HTTP.
+    Calls 3 "applications cannot call other systems";
 }
 
 #[cfg(test)]

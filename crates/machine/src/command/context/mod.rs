@@ -1,6 +1,7 @@
 //! The context of one application call. It serves the call's reads, and buffers its writes until the call has
 //! succeeded.
 
+mod calls;
 mod expired;
 pub(crate) mod expiry;
 mod import;
@@ -482,6 +483,7 @@ impl Context for CommandContext<'_> {
                 return Ok(self.caller.as_ref().map(|caller| caller.to_json().into()));
             }
             Err(_) if self.is_timer_table(table) => return self.timer(key),
+            Err(_) if self.is_call_table(table) => return self.call_document(key),
             Err(unknown) => {
                 let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.expiry(expiring, key);
@@ -502,6 +504,7 @@ impl Context for CommandContext<'_> {
         let (id, shape) = match self.tables.find(table) {
             Ok(found) => found,
             Err(_) if self.is_timer_table(table) => return self.set_timer(key, Some(document)),
+            Err(_) if self.is_call_table(table) => return self.set_call(key, Some(document)),
             Err(unknown) => {
                 let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.set_expiry(expiring, key, Some(document));
@@ -534,6 +537,7 @@ impl Context for CommandContext<'_> {
         let (id, _) = match self.tables.find(table) {
             Ok(found) => found,
             Err(_) if self.is_timer_table(table) => return self.set_timer(key, None),
+            Err(_) if self.is_call_table(table) => return self.set_call(key, None),
             Err(unknown) => {
                 let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.set_expiry(expiring, key, None);

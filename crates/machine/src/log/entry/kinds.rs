@@ -5,6 +5,7 @@ use super::{
     ProceedWithout, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
     Request, RequestsBy, RunTimers, TrimStreams,
 };
+use crate::calls::model::entries as calls;
 use crate::kafka::model::{operation, topic};
 use crate::log::codec::{Codec, Error, Reader};
 use crate::migration::model::journal::ControlJournal;
@@ -235,6 +236,12 @@ kinds! {
     66 StepTiering(body: tiering::Step) [MayUseReserve, Since(Feature::TieredStorage)];
     /// Reports whether a node can read the offloaded segments.
     67 ReportTiering(body: tiering::Report) [AnyNode, MayUseReserve, Since(Feature::TieredStorage)];
+    /// Records the progress of calls to other systems, and delivers their results.
+    68 UpdateCalls(body: Vec<calls::Update>) [Clients, Since(Feature::Calls)];
+    /// Retries or cancels calls.
+    69 ResolveCalls(body: calls::Resolve) [Clients, Since(Feature::Calls)];
+    /// Pauses or resumes calls.
+    70 PauseCalls(body: calls::Pause) [Clients, MayUseReserve, Since(Feature::Calls)];
 }
 
 impl Body {

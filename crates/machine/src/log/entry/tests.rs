@@ -146,6 +146,7 @@ pub(crate) fn one_of_each() -> Vec<Body> {
         of_level_3(),
         of_admission_and_backups(node),
         of_tiering(node),
+        of_calls(),
     ]
     .concat()
 }
@@ -175,6 +176,37 @@ fn of_tiering(node: NodeId) -> Vec<Body> {
         Body::StepTiering(Step::Retire),
         Body::StepTiering(Step::Forget { uploads: vec![upload] }),
         Body::ReportTiering(Report { node, is_ready: true }),
+    ]
+}
+
+fn of_calls() -> Vec<Body> {
+    use crate::calls::{Action, CallId, CallRef, CallResult, GaveUp, Pause, Resolve, Response, Step, Update};
+    let call = CallRef {
+        application: "shop".into(),
+        key: "charge/42".into(),
+        id: CallId(7),
+    };
+    let response = Response {
+        status: 201,
+        headers: [("content-type".to_owned(), "text/plain".to_owned())].into(),
+        body: Bytes::from_static(b"paid"),
+        is_truncated: false,
+    };
+    let reason = GaveUp::Deadline;
+    let ends = [CallResult::Response { response }, CallResult::GaveUp { reason }].map(|result| Step::End { result });
+    let steps = [Step::Begin, Step::Redeliver].into_iter().chain(ends);
+    let call = || call.clone();
+    vec![
+        Body::UpdateCalls(steps.map(|step| Update { call: call(), step }).collect()),
+        Body::ResolveCalls(Resolve {
+            application: "shop".into(),
+            action: Action::Cancel,
+            keys: vec!["charge/42".into()],
+        }),
+        Body::PauseCalls(Pause {
+            endpoint: Some("payments".into()),
+            is_paused: true,
+        }),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens and roles.
+//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens, roles and calls.
 //!
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
 //! source has handed over.
@@ -9,6 +9,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::index_offset::{self, OFFSET_KEY};
+use crate::calls::{self, CLIENT_STATE_PREFIX as CALLS};
 use crate::command::run::replace_row;
 use crate::kafka::CLIENT_STATE_PREFIX as KAFKA;
 use crate::log::codec::Codec;
@@ -137,7 +138,9 @@ impl Machine {
         if *kind < ACCESS && *access != Access::default() && !page.add(vec![ACCESS], || access.to_bytes()) {
             return Ok((page.rows, true));
         }
-        Ok((page.rows, false))
+        let mut add = |key, value| page.add(key, || value);
+        let more = calls::export(&self.catalog.cluster.calls, state, after, &mut add)?;
+        Ok((page.rows, more))
     }
 
     /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. If `returns` is
@@ -194,7 +197,8 @@ impl Machine {
             // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, name);
         }
-        Ok(self.forget_timers(limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX)
+        let max = limits::PURGE_ROWS_MAX;
+        Ok(self.forget_timers(max, world)? < max && self.delete_calls(None, max, world)? < max)
     }
 
     /// Activates a batch of the staged state. Returns `false` if some remains.
@@ -202,6 +206,9 @@ impl Machine {
         let (rows, all) = self.staged_rows(limits::PURGE_ROWS_MAX, world)?;
         for row in &rows {
             match row.key.split_first() {
+                _ if row.key.starts_with(&CALLS) && self.catalog.has(Feature::Calls) => {
+                    self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
+                }
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,

@@ -35,6 +35,18 @@ impl Body {
                 let (action, keys) = (request.action.name(), request.keys.len());
                 format!("{} {action} {keys}", request.application)
             }
+            Body::ResolveCalls(request) => {
+                let (action, keys) = (request.action.name(), request.keys.len());
+                format!("{} {action} {keys}", request.application)
+            }
+            Body::PauseCalls(request) => {
+                let action = if request.is_paused { "pause" } else { "resume" };
+                match request.endpoint.as_deref() {
+                    None => format!("{action} all"),
+                    Some(name) if crate::manifest::is_name(name) => format!("{action} endpoint {name}"),
+                    Some(_) => action.to_owned(),
+                }
+            }
             Body::PlanMigration(plan) | Body::Replicate(Replicate::Plan { plan, .. }) => plan.application.clone(),
             Body::ControlJournal(request) => request.application.clone(),
             Body::StepLineage(step) => step.detail(),

@@ -102,6 +102,8 @@ const PARTS: &[Part] = &[
     field!(cluster.certificates),
     field!(cluster.backup_configurations),
     field!(cluster.scram_sha512),
+    contract_field!(endpoints),
+    field!(cluster.calls),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

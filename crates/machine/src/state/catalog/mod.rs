@@ -122,6 +122,8 @@ pub struct ClusterCatalog {
     pub backup_configurations: BTreeMap<NodeId, String>,
     /// The SCRAM-SHA-512 keys of the tokens that were created at level 3 or later.
     pub scram_sha512: Section<BTreeMap<crate::TokenId, crate::ScramSha512Keys>>,
+    /// The pause of calls to other systems.
+    pub calls: crate::calls::model::Control,
 }
 
 /// An application that is installed, or whose installation was planned.

@@ -40,7 +40,7 @@ impl Machine {
         self.timer_next
     }
 
-    /// Returns the commands that the last control entry ran for timers or Kafka clients, with their outcomes.
+    /// Returns the commands that the last control entry ran for timers, calls or Kafka clients, with their outcomes.
     #[must_use]
     pub fn commands_run(&self) -> &[(Request, Outcome)] {
         &self.commands_run

@@ -39,6 +39,8 @@ pub(crate) struct Indexing {
     pub(crate) moves: BTreeMap<usize, ViolationDelta>,
     /// Whether any timer was set or cancelled.
     pub(crate) timers: bool,
+    /// Whether the command has requested or cancelled a call.
+    pub(crate) calls: bool,
     /// Tables in which the command has set an expiry time.
     pub(crate) expiring: BTreeSet<TableId>,
 }

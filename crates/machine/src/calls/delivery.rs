@@ -1,0 +1,149 @@
+//! Delivers the results of calls to their applications.
+
+use super::{CallFailure, CallResult, Request, Step, StoredCall, Update, load};
+use crate::command::internal::Origin;
+use crate::log::entry::RequestView;
+use crate::state::machine::{Machine, World};
+use crate::{Catalog, Cause, Decision, Failure, Index, Outcome, Reply, Stop, limits, refused, truncate_middle};
+
+impl Catalog {
+    /// Returns the index of the application's last version switch or revert.
+    #[must_use]
+    pub fn last_switch_index(&self, application: &str) -> Index {
+        let last = self.applications.get(application).and_then(|it| it.history.last());
+        last.map_or_else(Index::default, |(index, _)| *index)
+    }
+
+    /// Returns whether this cluster runs the application's commands, and therefore sends its calls.
+    #[must_use]
+    pub fn serves_application(&self, application: &str) -> bool {
+        self.serves()
+            && self.active_version(application).is_some()
+            && self.importing_applications().all(|(name, _)| name != application)
+    }
+}
+
+impl Machine {
+    /// Parks the node unless it has the code of every application whose `then` commands the entry may run.
+    pub(crate) fn require_calls(&self, updates: &[Update], world: &mut World<'_>) -> Result<(), Stop> {
+        let mut applications: Vec<&str> = updates.iter().map(|update| &*update.call.application).collect();
+        applications.dedup();
+        (applications.into_iter()).try_for_each(|application| self.require_code_of(application, world))
+    }
+
+    /// Applies the progress that the leader reports.
+    pub(crate) fn update_calls(
+        &mut self,
+        index: Index,
+        updates: Vec<Update>,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        if updates.len() > limits::CALLS_OF_ENTRY_MAX {
+            let reason = format!("an entry can update at most {} calls", limits::CALLS_OF_ENTRY_MAX);
+            return Ok(refused("malformed", reason));
+        }
+        self.trail.clear();
+        for (position, Update { call: named, step }) in updates.into_iter().enumerate() {
+            let stored = load(&*world.txn, &named.application, &named.key)?;
+            // The application may have cancelled the call, or used its key for another one.
+            let Some(call) = stored.filter(|call| call.id == named.id) else {
+                continue;
+            };
+            match (step, &call.failure) {
+                (Step::Begin, None) => {
+                    let (mut begun, key) = (call.clone(), &named.key);
+                    begun.unsent_in = None;
+                    self.replace_call(key, Some(&call), Some(begun), world)?;
+                }
+                (Step::End { result }, None) => self.deliver((index, position), &named.key, call, result, world)?,
+                (Step::Redeliver, Some(failure)) if call.awaits_redelivery(&self.catalog) => {
+                    let result = failure.result.clone();
+                    self.deliver((index, position), &named.key, call, result, world)?;
+                }
+                (Step::Begin | Step::End { .. } | Step::Redeliver, _) => {}
+            }
+        }
+        self.end_commands(world);
+        Ok(Decision::Done { index })
+    }
+
+    /// Deletes a call and runs its `then` command. Stores the call as failed if the result is not accepted.
+    pub(super) fn deliver(
+        &mut self,
+        at: (Index, usize),
+        key: &str,
+        mut call: StoredCall,
+        result: CallResult,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        // The call is deleted first, so that the command can use its key again.
+        self.replace_call(key, Some(&call), None, world)?;
+        let (code, message) = match self.run_then(at, key, &call, &result, world)? {
+            None if result.is_success() => return Ok(()),
+            None => ("no_handler", String::new()),
+            Some(Outcome::Applied(_) | Outcome::SessionExpired) => return Ok(()),
+            Some(Outcome::Refused(reply)) => ("refused", String::from_utf8_lossy(&reply).into_owned()),
+            Some(Outcome::Failed(failure)) => (failure.code().name(), panic_message(&failure)),
+        };
+        call.failure = Some(CallFailure {
+            result,
+            code: code.to_owned(),
+            message: truncate_middle(&message, limits::REASON_BYTES_MAX),
+            time: self.position.time,
+            switch: self.catalog.last_switch_index(&call.route.application),
+        });
+        self.replace_call(key, None, Some(call), world)
+    }
+
+    /// Returns the outcome of the call's `then` command, or `None` if it has none.
+    fn run_then(
+        &mut self,
+        (index, position): (Index, usize),
+        key: &str,
+        call: &StoredCall,
+        result: &CallResult,
+        world: &mut World<'_>,
+    ) -> Result<Option<Outcome>, Stop> {
+        let (application, Some((command, version))) = (&call.route.application, &call.route.then) else {
+            return Ok(None);
+        };
+        if let Some(change) = self.importing_change(application) {
+            let application = application.clone();
+            return Ok(Some(Outcome::Failed(Cause::Arriving { application, change }.into())));
+        }
+        // The document was validated when the call was requested.
+        let context = Request::parse(&call.document).map_or("null".into(), |request| request.context);
+        let request = RequestView {
+            caller: None,
+            idempotency_key: None,
+            application,
+            command,
+            version: *version,
+            payload: &result.payload(key, call.id, &context),
+        };
+        let outcome = self.run_from(Origin::Call, index, position, &request, world)?;
+        let outcome = outcome.into_stored(&self.catalog);
+        let reply = Reply { index, outcome };
+        reply.encode_for_digest(&self.catalog, &mut self.trail);
+        self.commands_run.push((request.to_request(), reply.outcome.clone()));
+        Ok(Some(reply.outcome))
+    }
+}
+
+impl StoredCall {
+    /// Returns whether the call's `then` command has failed, and the application has switched versions since.
+    #[must_use]
+    pub fn awaits_redelivery(&self, catalog: &Catalog) -> bool {
+        let switch = catalog.last_switch_index(&self.route.application);
+        self.route.then.is_some() && self.failure.as_ref().is_some_and(|failure| failure.switch != switch)
+    }
+}
+
+fn panic_message(failure: &Failure) -> String {
+    if let Failure::Structured(cause) = failure
+        && let Cause::Trapped { reason: Some(reason) } = &**cause
+    {
+        return reason.clone();
+    }
+    String::new()
+}
