@@ -1,6 +1,6 @@
 //! A running node. It participates in a Raft group, applies the log, and performs the background work of changes.
 //!
-//! This crate knows nothing about HTTP or the client protocol. The client-facing servers use it through
+//! This crate knows nothing about the HTTP API or the client protocol. The client-facing servers use it through
 //! [`machine::Cluster`].
 //!
 //! The modules form layers. A module uses only those in earlier rows:
@@ -13,7 +13,7 @@
 //! | `storage` | Checkpoints, snapshots and repair |
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
-//! | `apps`, `backup`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
+//! | `apps`, `backup`, `calls`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
@@ -21,6 +21,7 @@
 mod apps;
 mod background;
 pub mod backup;
+pub mod calls;
 #[doc(hidden)]
 pub mod decoders;
 mod kafka;

@@ -99,6 +99,7 @@ impl World {
             founding_check: None,
             backup: None,
             tiering: None,
+            endpoints: Default::default(),
             module_cache_bytes: 0,
             report_wait: None,
             zone: String::new(),

@@ -37,6 +37,9 @@ struct Prepared {
 type PreparedVersions = BTreeMap<Key, Prepared>;
 type Key = (Code, String, u32, Digest, Option<Version>);
 
+/// Takes the names of an endpoint and an application, and explains why this node does not let the application call it.
+type MissingEndpoint = Box<dyn Fn(&str, &str) -> Option<String> + Send + Sync>;
+
 /// The task that compiles and unloads versions.
 pub struct ModuleLoader {
     pub watch: StateWatch,
@@ -47,6 +50,7 @@ pub struct ModuleLoader {
     pub maintenance: Maintenance,
     pub metrics: Arc<Metrics>,
     pub cache: Option<ModuleCache>,
+    pub missing_endpoint: MissingEndpoint,
 }
 
 impl ModuleLoader {
@@ -191,7 +195,10 @@ impl ModuleLoader {
             else {
                 continue;
             };
-            let readiness = match self.watch.state.rehearsal_failure(id) {
+            let contract = catalog.contract(&upgrade.application, upgrade.to);
+            let mut endpoints = contract.into_iter().flat_map(|contract| &contract.endpoints);
+            let missing = endpoints.find_map(|endpoint| (self.missing_endpoint)(endpoint, &upgrade.application));
+            let readiness = match self.watch.state.rehearsal_failure(id).or(missing) {
                 Some(reason) => Readiness::Failed { reason },
                 None => readiness.clone(),
             };

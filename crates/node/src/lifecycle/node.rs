@@ -87,6 +87,8 @@ pub struct Config {
     pub backup: Option<crate::backup::Options>,
     /// Tiered storage, if it is enabled.
     pub tiering: Option<crate::tiering::Options>,
+    /// The systems that applications may call.
+    pub endpoints: crate::calls::Endpoints,
 }
 
 impl Config {

@@ -48,7 +48,7 @@ pub struct Step {
     pub payload: Bytes,
     /// A reply for each command, in order.
     pub replies: Vec<Reply>,
-    /// The commands that timers ran in this entry, with their outcomes.
+    /// The commands that timers and the results of calls ran in this entry, with their outcomes.
     pub timers: Vec<(Request, Outcome)>,
     /// The emitted events with their stream names, in order within each stream.
     pub events: Vec<(String, Event)>,
@@ -190,7 +190,9 @@ impl Replay {
         }
         match control.map(|entry| entry.body.split_requester().1) {
             Some(Body::Kafka(_)) if has_response => self.show_as_requests(step),
-            Some(Body::RunTimers(_)) => step.timers = self.player.machine.commands_run().to_vec(),
+            Some(Body::RunTimers(_) | Body::UpdateCalls(_) | Body::ResolveCalls(_)) => {
+                step.timers = self.player.machine.commands_run().to_vec();
+            }
             Some(Body::MarkDigest) => self.marks.extend(self.player.machine.marked()),
             Some(Body::ReportDigest(report)) => {
                 step.proofs.extend(self.marks.get(&report.mark).map(|ours| Proof {

@@ -19,7 +19,7 @@ use machine::{
     EventPage, FaultTolerance, Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset,
     Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
     Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, refused,
+    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -102,6 +102,8 @@ pub struct Handle {
     pub backup: Option<Arc<BackupProgress>>,
     /// Tiered storage.
     pub(crate) tier: crate::tiering::Tier,
+    /// Calls to other systems.
+    pub(crate) calls: Arc<crate::calls::Calls>,
 }
 
 impl Handle {
@@ -557,6 +559,10 @@ impl Reads for Handle {
         Box::pin(self.readers.topic_page(request))
     }
 
+    fn list_calls(&self, request: calls::ListRequest) -> Pending<'_, Result<calls::Page, ReadError>> {
+        Box::pin(self.readers.inspect(move |state| calls::list(state, &request)))
+    }
+
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
         Box::pin(self.freshness.index())
     }
@@ -698,6 +704,14 @@ impl Overview for Handle {
             due: self.metrics.timers_due.get().max(1),
             lag_ms,
         })
+    }
+
+    fn call_overview(&self) -> machine::CallOverview {
+        self.overview_of_calls()
+    }
+
+    fn call_attempts(&self, call: calls::CallId) -> Option<machine::CallAttempts> {
+        self.calls.attempts_of(call, self.metrics.clock.now())
     }
 
     fn backup(&self) -> Option<machine::BackupStatus> {

@@ -57,6 +57,7 @@ impl Observed {
         self.migrations_part(page);
         self.backup_part(page);
         self.handle.tiering_metrics(page);
+        self.handle.call_metrics(page);
     }
 
     fn backup_part(&self, page: &mut Page) {

@@ -19,6 +19,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
     }
     problems.extend(handle.tiering_problem(summary));
+    problems.extend(handle.call_problems(summary));
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
         problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);

@@ -31,6 +31,8 @@ pub struct AppliedSummary {
     pub kafka: machine::kafka::State,
     /// The offloaded segments.
     pub tiering: Arc<machine::tiering::State>,
+    /// The number of calls to other systems.
+    pub calls: Arc<machine::calls::State>,
     /// The digests that the nodes reported for the last mark.
     pub comparison: Arc<Comparison>,
     /// The index of the last mark, and this node's digest before that entry.
@@ -54,6 +56,7 @@ impl AppliedSummary {
             consumers: machine.consumers().clone(),
             kafka: machine.kafka().clone(),
             tiering: machine.tiering().clone(),
+            calls: machine.calls().clone(),
             comparison: machine.comparison().clone(),
             marked: machine.marked(),
             timer_next: machine.timer_next(),
@@ -218,6 +221,11 @@ impl AppliedState {
     /// Returns the records of offloaded segments.
     pub fn tiering(&self) -> Arc<machine::tiering::State> {
         self.summary.read().tiering.clone()
+    }
+
+    /// Returns the number of calls to other systems.
+    pub fn calls(&self) -> Arc<machine::calls::State> {
+        self.summary.read().calls.clone()
     }
 
     /// Returns the named consumers.

@@ -21,6 +21,7 @@ use crate::apps::verification_task::RowVerifier;
 use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::backup::upload::Uploader;
 use crate::backup::{self, Bucket};
+use crate::calls::executor::Executor;
 use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub, snapshots};
 use crate::members::admission::MembershipReconciler;
 use crate::members::clock_task::ClockPoller;
@@ -94,6 +95,7 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     start_migration_tasks(node);
     start_tiering_tasks(node, config.backup.as_ref());
     start_backup_tasks(node, config.backup);
+    start_call_executor(node);
 }
 
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
@@ -118,6 +120,7 @@ fn start_reporting_tasks(
         cluster_id: node.cluster,
     };
     environment.spawn("announce", registrar.run(register));
+    let calls = node.calls.clone();
     let loader = ModuleLoader {
         watch: watch(node),
         proposer: proposer(node),
@@ -127,6 +130,7 @@ fn start_reporting_tasks(
         maintenance: node.maintenance.clone(),
         metrics: node.metrics.clone(),
         cache: module_cache,
+        missing_endpoint: Box::new(move |endpoint, application| calls.endpoints.obstacle(endpoint, application)),
     };
     environment.spawn("modules", loader.run());
     environment.spawn("stages", stages::run(watch(node), node.node));
@@ -230,6 +234,22 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
     spawn_on_leader(node, "offloading", move || {
         until_stopped(offloader.watch.clone(), offloader.run())
     });
+}
+
+fn start_call_executor(node: &Arc<Handle>) {
+    // A node that no longer has endpoints must still give up on the remaining calls at their deadlines.
+    if node.calls.endpoints.0.is_empty() && !node.applied_state.catalog().cluster.calls.is_used {
+        return;
+    }
+    let executor = Executor {
+        calls: node.calls.clone(),
+        watch: watch(node),
+        gate: gate(node),
+        clocks: node.clocks.clone(),
+        readers: node.readers.clone(),
+        commands: node.clone(),
+    };
+    spawn_on_leader(node, "calls", move || executor.run());
 }
 
 /// Starts the tasks with which the leader makes decisions for the whole cluster.

@@ -220,6 +220,7 @@ impl World {
             retention: Default::default(),
             backup: None,
             tiering: None,
+            endpoints: Default::default(),
             module_cache_bytes: 0,
         };
         (self.configure)(&mut config);

@@ -338,6 +338,7 @@ fn start_handle(
         registry: config.registry.clone(),
         draining: Default::default(),
         tier,
+        calls: Arc::new(crate::calls::Calls::new(config.endpoints.clone())),
         backup: (config.backup.as_ref()).map(|options| {
             Arc::new(BackupProgress::new(
                 options.destination.clone(),

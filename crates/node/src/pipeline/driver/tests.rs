@@ -64,6 +64,7 @@ async fn start(directory: &Path) -> Node {
         founding_check: None,
         backup: None,
         tiering: None,
+        endpoints: Default::default(),
         module_cache_bytes: 0,
         report_wait: None,
         zone: String::new(),

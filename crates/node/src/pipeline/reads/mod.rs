@@ -1,6 +1,7 @@
 //! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads.
 
 mod changes;
+mod inspect;
 mod journal;
 mod topics;
 mod transactions;
@@ -67,6 +68,7 @@ enum Job {
     SourcePage(String, PageRequest, ReplySender<SourcePage>),
     TopicPage(TopicPageRequest, ReplySender<TopicPage>),
     ClientState(Bytes, ReplySender<ClientStatePage>),
+    Inspect(Box<dyn FnOnce(&mut Reader) + Send>),
 }
 
 /// The parameters of a read from a stream.
@@ -294,6 +296,7 @@ impl Reader {
             // The requester may have stopped waiting, so send errors are ignored.
             match job {
                 Job::Read(read, now, reply) => drop(reply.send(self.catch_panic(|reader| reader.read(&read, now)))),
+                Job::Inspect(inspect) => inspect(&mut self),
                 Job::Events(_, reply) if reply.is_closed() => {}
                 Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
                 Job::ClientState(after, reply) => {

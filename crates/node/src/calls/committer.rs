@@ -1,0 +1,75 @@
+//! Proposes the progress of calls, with as many calls in one entry as are waiting.
+
+use environment::channel::{OwnedSemaphorePermit, mpsc, oneshot};
+use machine::calls::{CallRef, Step, Update};
+use machine::limits::{CALLS_OF_ENTRY_MAX, ENTRY_BYTES_MAX};
+use machine::{Body, Commands, Decision};
+use tracing::debug;
+
+use crate::background::StateWatch;
+use crate::limits::EXECUTOR_INTERVAL;
+
+/// The size of the responses at which an entry is full. With one more response of the maximum size, it still fits.
+const BATCH_BYTES: usize = ENTRY_BYTES_MAX / 2;
+
+/// A result, with its share of the memory for results that are not committed yet.
+pub(super) type Ended = (Update, Option<OwnedSemaphorePermit>);
+
+/// A call that is about to be sent at most once. The channel is closed unless the log has recorded that.
+pub(super) type Beginning = (CallRef, oneshot::Sender<()>);
+
+/// Returns whether the entry is known to be applied.
+pub(super) async fn propose(commands: &dyn Commands, updates: Vec<Update>) -> bool {
+    let decision = commands.propose(Body::UpdateCalls(updates)).await;
+    let is_done = matches!(decision, Ok(Decision::Done { .. }));
+    if !is_done {
+        debug!(?decision, "could not record the progress of calls");
+    }
+    is_done
+}
+
+/// Commits results in order. Each entry is proposed until it is applied, which is safe because apply ignores a second
+/// result.
+pub(super) async fn commit_results(
+    watch: &StateWatch,
+    commands: &dyn Commands,
+    mut queue: mpsc::UnboundedReceiver<Ended>,
+) {
+    while let Some(first) = queue.recv().await {
+        let (mut updates, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (update, permit) in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
+            if let Step::End { result } = &update.step {
+                bytes += result.bytes();
+            }
+            updates.push(update);
+            permits.push(permit);
+            if updates.len() == CALLS_OF_ENTRY_MAX || bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        while !propose(commands, updates.clone()).await {
+            if !watch.pause(EXECUTOR_INTERVAL).await {
+                return;
+            }
+        }
+    }
+}
+
+/// Records that calls are about to be sent. An entry is proposed only once: if it had to wait, another cluster could
+/// take over and send the calls in the meantime.
+pub(super) async fn commit_beginnings(commands: &dyn Commands, mut queue: mpsc::UnboundedReceiver<Beginning>) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, CALLS_OF_ENTRY_MAX).await > 0 {
+        // The attempt may have timed out while it waited here.
+        let waiting = batch.drain(..).filter(|(_, done)| !done.is_closed());
+        let step = || Step::Begin;
+        let (updates, waiting): (Vec<_>, Vec<_>) = waiting
+            .map(|(call, done)| (Update { call, step: step() }, done))
+            .unzip();
+        if !updates.is_empty() && propose(commands, updates).await {
+            for done in waiting {
+                done.send(()).ok();
+            }
+        }
+    }
+}

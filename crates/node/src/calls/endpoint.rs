@@ -1,0 +1,73 @@
+//! The systems that the operator allows applications to call.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::Network;
+
+/// Returns the current names and values of the headers that are added to every request. They must never be logged.
+pub type SecretHeaders = Arc<dyn Fn() -> Arc<[(String, String)]> + Send + Sync>;
+
+/// A system that applications may call.
+pub struct Endpoint {
+    /// The network through which it is reached. It must not present the node's certificate.
+    pub network: Arc<dyn Network>,
+    /// `HOST:PORT`.
+    pub address: String,
+    /// The value of the `Host` header.
+    pub authority: String,
+    /// The path of the base URL. It starts with a slash, and may be a secret, as in the URL of a webhook.
+    pub path: String,
+    pub headers: Option<SecretHeaders>,
+    /// The applications that may call it.
+    pub applications: BTreeSet<String>,
+    /// The maximum number of requests in progress.
+    pub concurrency: usize,
+    /// The timeout of one attempt.
+    pub timeout: Duration,
+    /// The status codes that are retried, besides 408, 429 and 5xx.
+    pub retry_statuses: BTreeSet<u16>,
+}
+
+impl Endpoint {
+    /// Returns the path and query of a request. `path` has been validated in apply.
+    pub(super) fn target(&self, path: &str) -> String {
+        let base = if path.starts_with('/') {
+            self.path.trim_end_matches('/')
+        } else {
+            &self.path
+        };
+        [base, path].concat()
+    }
+
+    pub(super) fn retries(&self, status: u16) -> bool {
+        matches!(status, 408 | 429 | 500..) || self.retry_statuses.contains(&status)
+    }
+}
+
+/// The endpoints of a node, by name.
+#[derive(Clone, Default)]
+pub struct Endpoints(pub BTreeMap<String, Arc<Endpoint>>);
+
+impl Endpoints {
+    /// Returns an endpoint if the application may call it.
+    pub(crate) fn get(&self, name: &str, application: &str) -> Option<&Arc<Endpoint>> {
+        let endpoint = self.0.get(name);
+        endpoint.filter(|endpoint| endpoint.applications.contains(application))
+    }
+
+    /// Explains why the application may not call an endpoint, as a clause about this node.
+    pub(crate) fn obstacle(&self, name: &str, application: &str) -> Option<String> {
+        match (self.0.contains_key(name), self.get(name, application)) {
+            (_, Some(_)) => None,
+            (true, None) => Some(format!(
+                "its endpoint {name} does not list {application} under `applications`: correct its --endpoints-file, and \
+                 restart it"
+            )),
+            (false, None) => Some(format!(
+                "it has no endpoint {name}: add the endpoint to its --endpoints-file, and restart it"
+            )),
+        }
+    }
+}
