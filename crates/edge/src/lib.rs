@@ -14,6 +14,7 @@ mod assemble;
 mod authenticator;
 mod backup;
 mod blobs;
+mod calls;
 mod cluster;
 mod codes;
 mod console;

@@ -1,6 +1,7 @@
 mod access;
 mod admission;
 mod backup;
+mod calls;
 mod health;
 mod import;
 mod internal_commands;

@@ -65,7 +65,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
         C::SplitBrain => Critical,
         C::ClusterPaused | C::BackupLagging | C::BackupGap | C::TieringFailing => Warning,
-        C::KafkaLimitReached => Warning,
+        C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed => Warning,
         C::BackupRetrying => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete => Warning,
@@ -126,6 +126,10 @@ fn remedy(code: HealthCode) -> &'static str {
         C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
         C::BackupGap => "`seachange backup list` shows the entries that can be restored",
         C::TieringFailing => "see the section on failures in docs/guides/tiered-storage.md",
+        C::CallsFailed => {
+            "see the errors with `seachange call list`, then deploy a fix, or run `seachange call retry` or `cancel`"
+        }
+        C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

@@ -49,6 +49,10 @@ pub use v1::{
     VersionInfo, VersionSwitch, WatchRecord, Watched, WithoutRequest, from_base64, heartbeat, to_base64, whole_bytes,
 };
 pub use v1::{BackupStatus, Resumed};
+pub use v1::{
+    CallCount, CallFailure, CallKeys, CallList, CallPauseRequest, CallRecord, CallSummary, CallsChanged,
+    CallsParameters,
+};
 pub use v1::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
 pub use v1::{
     ExtendedMigrationRequest, MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts,

@@ -35,7 +35,7 @@ use crate::service::Api;
 use crate::streams::{consumers, records};
 use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
-use crate::{activity, apps, backup, blobs, console, documents, members, streams, tables};
+use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
@@ -75,6 +75,9 @@ routes! {
     get "/v1/apps" => apps::list, To(See);
     get "/v1/apps/{app}" => apps::show, To(See);
     post "/v1/apps/{app}/blobs" => blobs::store, Within(Send, "{app}", "piece");
+    get "/v1/apps/{app}/calls" => calls::list, Within(Read, "{app}", "calls");
+    post "/v1/apps/{app}/calls/cancel" => calls::cancel, Audited(&With(Change, "{app}"), Operation::CancelCalls);
+    post "/v1/apps/{app}/calls/retry" => calls::retry, Audited(&With(Change, "{app}"), Operation::RetryCalls);
     post "/v1/apps/{app}/commands" => batch::submit, With(Send, "{app}");
     post "/v1/apps/{app}/commands/{command}" => commands::submit, Command;
     post "/v1/apps/{app}/conversion" => conversion::control, Audited(&With(Change, "{app}"), Operation::ControlConversion);
@@ -98,6 +101,9 @@ routes! {
     get "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     get "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
     get "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}" => blobs::read_field, Within(Read, "{app}", "{table}");
+    get "/v1/calls" => calls::summary, To(See);
+    post "/v1/calls/pause" => calls::pause, Audited(&To(Operate), Operation::PauseCalls);
+    post "/v1/calls/resume" => calls::resume, Audited(&To(Operate), Operation::ResumeCalls);
     get "/v1/changes" => changes::list, To(See);
     post "/v1/changes" => changes::plan, To(Change);
     get "/v1/changes/all" => changes::list_all, To(See);

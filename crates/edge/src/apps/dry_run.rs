@@ -59,6 +59,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
         .chain(unmatched)
         .chain(dropped_usage)
         .chain(dropped_timers)
+        .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(programs::show(compiled))
         .collect();

@@ -13,8 +13,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 
 /// List an application's internal commands
 ///
-/// Returns the commands that only the application's timers can run. Manifests in responses omit the `internal` field,
-/// because clients of 0.2.0 would reject it.
+/// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
+/// Manifests in responses omit the fields `internal` and `endpoints`, because clients of 0.2.0 would reject them.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -28,6 +28,9 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
     for (version, contract) in catalog.contracts.get(&application).into_iter().flatten() {
         if !contract.internal.is_empty() {
             response.versions.insert(version.0, contract.internal.clone());
+        }
+        if !contract.endpoints.is_empty() {
+            response.endpoints.insert(version.0, contract.endpoints.clone());
         }
     }
     Ok(Json(response))

@@ -127,6 +127,8 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::SplitBrain => HealthCode::SplitBrain,
         ProblemKind::KafkaLimit => HealthCode::KafkaLimitReached,
         ProblemKind::TieringFailing => HealthCode::TieringFailing,
+        ProblemKind::CallsFailed => HealthCode::CallsFailed,
+        ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
     }
 }
 

@@ -5,6 +5,7 @@ use axum::Json;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
+use machine::ProblemKind;
 use machine::{BackupKind, Index};
 
 use crate::codes::ApiError;
@@ -83,6 +84,10 @@ pub(crate) async fn verify(api: Api) -> Result<Json<VerifyRecord>, ApiError> {
         name: api.cluster.catalog().node_name(api.cluster.status().node),
         index: scanned.index.0,
         rows: scanned.rows,
-        troubles: api.cluster.status().problems.iter().map(ToString::to_string).collect(),
+        troubles: (api.cluster.status().problems.iter())
+            // Calls say nothing about the integrity of the data.
+            .filter(|problem| !matches!(problem.kind, ProblemKind::CallsFailed | ProblemKind::CallsDelayed))
+            .map(ToString::to_string)
+            .collect(),
     }))
 }

@@ -10,7 +10,7 @@ use crate::cli::credentials::Credentials;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
 use crate::cli::quantity::{self, seconds_within};
-use crate::commands::demo::bench::{self, Plan, backup, migration};
+use crate::commands::demo::bench::{self, Plan, backup, calls, migration};
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]
@@ -21,6 +21,8 @@ pub enum Command {
     Migration(MigrationArguments),
     /// Measure the cost of a continuous backup, the loss when all nodes are killed, and the time of a restore
     Backup(BackupArguments),
+    /// Measure the rate of calls from an application to a receiver on this machine
+    Calls(CallsArguments),
 }
 
 /// Flags of `bench write`.
@@ -100,6 +102,26 @@ pub struct BackupArguments {
     pub json: bool,
 }
 
+/// Flags of `bench calls`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange bench calls --seconds 5")]
+pub struct CallsArguments {
+    /// Number of nodes
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=7))]
+    pub nodes: u8,
+    /// Number of concurrent requests to the receiver
+    #[arg(long, default_value_t = 32, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub concurrency: u16,
+    /// Duration for which calls are requested
+    #[arg(long, default_value_t = 10, value_name = "S", value_parser = seconds_within::<1, 3600>)]
+    pub seconds: u32,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub json: bool,
+}
+
 impl Command {
     /// Runs the subcommand.
     ///
@@ -118,7 +140,20 @@ impl Command {
             }
             Command::Migration(arguments) => unless_interrupted(arguments.run(&environment)).await,
             Command::Backup(arguments) => unless_interrupted(arguments.run(&environment)).await,
+            Command::Calls(arguments) => unless_interrupted(arguments.run(&environment)).await,
         }
+    }
+}
+
+impl CallsArguments {
+    async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let plan = calls::Plan {
+            nodes: self.nodes.into(),
+            concurrency: self.concurrency,
+            length: Duration::from_secs(self.seconds.into()),
+        };
+        let report = calls::run(plan, environment).await?;
+        output::json_or_line(self.json, &report, report.text())
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod apps;
 pub mod backup;
 pub mod bench;
+pub mod calls;
 pub mod cluster;
 pub mod completions;
 pub mod context;
@@ -145,6 +146,9 @@ pub enum Command {
     /// Show and control cluster changes, such as upgrades
     #[command(subcommand, after_help = "Example:\n  seachange change list")]
     Change(change::Command),
+    /// Show, retry, cancel and pause the calls from applications to other systems
+    #[command(subcommand, after_help = "Example:\n  seachange call list")]
+    Call(calls::Command),
     /// List and skip log entries that crash the server
     #[command(subcommand, after_help = "Example:\n  seachange entry skipped")]
     Entry(entry::Command),
@@ -241,6 +245,7 @@ impl Arguments {
             Command::Consumer(command) => command.run(environment).await,
             Command::App(command) => command.run(environment).await,
             Command::Change(command) => command.run(environment).await,
+            Command::Call(command) => command.run(environment).await,
             Command::Entry(command) => command.run(environment).await,
             Command::Level(command) => command.run(environment).await,
             Command::Members(command) => command.run(environment).await,

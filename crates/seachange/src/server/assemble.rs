@@ -17,7 +17,7 @@ use store::streams::StreamOptions;
 
 use super::config::{Address, Config, Options};
 use super::startup_probes::StartupProbes;
-use super::{backup, documents, identity, metrics, owner, tiering};
+use super::{backup, calls, documents, identity, metrics, owner, tiering};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -47,6 +47,9 @@ pub enum Error {
     /// The settings of tiered storage are unusable.
     #[error("cannot set up tiered storage: {0}")]
     Tiering(objects::Error),
+    /// The endpoints file, or a file that it names, is unusable.
+    #[error("cannot set up the endpoints (--endpoints-file): {0}")]
+    Endpoints(String),
     /// The settings of the additional Kafka listeners are unusable.
     #[error("cannot set up the Kafka listeners: {0}")]
     KafkaListeners(String),
@@ -139,6 +142,8 @@ pub struct Binary {
     pub backup: Option<node::backup::Options>,
     /// Tiered storage that replaces the configured one.
     pub tiering: Option<node::tiering::Options>,
+    /// Endpoints that replace the configured ones.
+    pub endpoints: Option<node::calls::Endpoints>,
 }
 
 impl From<Vec<NativeApplication>> for Binary {
@@ -148,6 +153,7 @@ impl From<Vec<NativeApplication>> for Binary {
             level_max: LEVEL_MAX,
             backup: None,
             tiering: None,
+            endpoints: None,
         }
     }
 }
@@ -185,6 +191,7 @@ pub async fn assemble(
     let tiering = binary
         .tiering
         .or(tiering::open(&options.tiering).map_err(Error::Tiering)?);
+    let endpoints = calls::open(options.endpoints_file.as_deref(), &environment).map_err(Error::Endpoints)?;
     let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
     let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
     let (environment, tls) = with_tls(config, environment)?;
@@ -211,6 +218,7 @@ pub async fn assemble(
         founding_check,
         backup,
         tiering,
+        endpoints: binary.endpoints.unwrap_or(endpoints),
         ..node_config(config, options, addresses, &registry, binary.level_max, &probes)
     };
     let open_state = move |directory: &Path| state(directory);
@@ -303,6 +311,7 @@ fn node_config(
         maintenance: config.limits.maintenance(),
         backup: None,
         tiering: None,
+        endpoints: node::calls::Endpoints::default(),
         retention: node::Retention {
             bytes: config.limits.stream_retain_bytes,
             age: config.limits.stream_retain,

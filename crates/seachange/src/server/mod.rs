@@ -2,6 +2,7 @@
 
 pub mod assemble;
 pub mod backup;
+pub mod calls;
 pub mod config;
 pub mod departed;
 pub(crate) mod documents;

@@ -6,6 +6,7 @@ mod bad_data;
 mod bad_input;
 mod bad_packages;
 mod binary;
+mod calls;
 mod clean_stop;
 mod collections;
 mod command_line;

@@ -153,6 +153,10 @@ pub enum HealthCode {
     BackupGap,
     /// A node cannot write, read or delete offloaded segments.
     TieringFailing,
+    /// An application has failed calls to another system.
+    CallsFailed,
+    /// Calls to another system are paused, cannot be sent, or have been pending for a long time.
+    CallsDelayed,
     /// A node's certificate is near the end of its lifetime, or has expired.
     CertificateExpiring,
     /// A trusted or intermediate CA is near the end of its lifetime, or has expired.

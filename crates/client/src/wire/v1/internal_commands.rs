@@ -1,7 +1,7 @@
-//! Internal commands, which only an application's timers can run.
+//! Internal commands, which only an application's timers and calls can run, and the endpoints of those calls.
 //!
-//! A manifest marks a command with `internal = true`. The released [`CommandSpec`](super::CommandSpec) cannot gain that
-//! field, so the types here keep the names of internal commands beside the manifest.
+//! A manifest marks a command with `internal = true`, and lists `endpoints`. The released [`Manifest`] and
+//! [`CommandSpec`](super::CommandSpec) cannot gain those fields, so the types here keep them beside the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,11 @@ use serde_json::value::RawValue;
 use super::{Manifest, ManifestError, PlanRequest};
 
 const FIELD: &str = "internal";
+const ENDPOINTS: &str = "endpoints";
 const NOT_BOOLEAN: &str = "`internal` of a command must be true or false";
+const NOT_NAMES: &str = "`endpoints` must be an array of names";
 
-/// A [`Manifest`] that may mark commands as `internal`.
+/// A [`Manifest`] that may mark commands as `internal`, and may list `endpoints`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtendedManifest {
@@ -22,6 +24,8 @@ pub struct ExtendedManifest {
     pub manifest: Manifest,
     /// The names of the internal commands.
     pub internal_commands: BTreeSet<String>,
+    /// The names of the endpoints that the version may call.
+    pub endpoints: BTreeSet<String>,
 }
 
 impl From<Manifest> for ExtendedManifest {
@@ -29,6 +33,7 @@ impl From<Manifest> for ExtendedManifest {
         ExtendedManifest {
             manifest,
             internal_commands: BTreeSet::new(),
+            endpoints: BTreeSet::new(),
         }
     }
 }
@@ -41,18 +46,22 @@ impl ExtendedManifest {
     pub fn from_toml(text: &str) -> Result<ExtendedManifest, ManifestError> {
         let invalid = |error: toml::de::Error| ManifestError(error.to_string());
         let mut table: toml::Table = toml::from_str(text).map_err(invalid)?;
+        let endpoints = table.remove(ENDPOINTS);
         let commands = table.get_mut("commands").and_then(toml::Value::as_array_mut);
         let take = |command: &mut toml::Value| Some(command.as_table_mut()?.remove(FIELD)?.as_bool());
         let marks: Vec<Mark> = commands.into_iter().flatten().map(take).collect();
-        if marks.iter().all(Option::is_none) {
+        if marks.iter().all(Option::is_none) && endpoints.is_none() {
             // Parsing the text itself gives errors with line numbers.
             return Manifest::from_toml(text).map(ExtendedManifest::from);
         }
         let manifest: Manifest = table.try_into().map_err(invalid)?;
         let internal_commands = marked(&manifest, &marks).map_err(|reason| ManifestError(reason.to_owned()))?;
+        let endpoints = endpoints.map(toml::Value::try_into).transpose();
+        let endpoints = endpoints.map_err(|_| ManifestError(NOT_NAMES.to_owned()))?;
         Ok(ExtendedManifest {
             manifest,
             internal_commands,
+            endpoints: endpoints.unwrap_or_default(),
         })
     }
 }
@@ -69,9 +78,9 @@ fn marked(manifest: &Manifest, marks: &[Mark]) -> Result<BTreeSet<String>, &'sta
     Ok(internal.map(|(command, _)| command.name.clone()).collect())
 }
 
-/// A [`PlanRequest`] whose manifest may mark commands as `internal`.
+/// A [`PlanRequest`] whose manifest may mark commands as `internal`, and may list `endpoints`.
 ///
-/// Without internal commands its JSON is that of the `PlanRequest`. With them, a cluster below level 3 rejects it.
+/// Without those fields its JSON is that of the `PlanRequest`. With them, a cluster below level 3 rejects it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtendedPlanRequest {
@@ -79,6 +88,8 @@ pub struct ExtendedPlanRequest {
     pub plan: PlanRequest,
     /// The names of the internal commands.
     pub internal_commands: BTreeSet<String>,
+    /// The names of the endpoints that the version may call.
+    pub endpoints: BTreeSet<String>,
 }
 
 impl ExtendedPlanRequest {
@@ -88,7 +99,14 @@ impl ExtendedPlanRequest {
         ExtendedPlanRequest {
             plan,
             internal_commands,
+            endpoints: BTreeSet::new(),
         }
+    }
+
+    /// Sets the endpoints that the version may call.
+    #[must_use]
+    pub fn with_endpoints(self, endpoints: BTreeSet<String>) -> Self {
+        ExtendedPlanRequest { endpoints, ..self }
     }
 }
 
@@ -99,7 +117,7 @@ fn commands_of(plan: &mut Value) -> impl Iterator<Item = &mut Value> {
 
 impl Serialize for ExtendedPlanRequest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.internal_commands.is_empty() {
+        if self.internal_commands.is_empty() && self.endpoints.is_empty() {
             return self.plan.serialize(serializer);
         }
         let mut plan = serde_json::to_value(&self.plan).map_err(ser::Error::custom)?;
@@ -107,6 +125,9 @@ impl Serialize for ExtendedPlanRequest {
             let command = commands_of(&mut plan).find(|command| command["name"] == **name);
             let unknown = || ser::Error::custom(format!("internal command {name:?} is not in the manifest"));
             command.ok_or_else(unknown)?[FIELD] = true.into();
+        }
+        if !self.endpoints.is_empty() {
+            plan["manifest"][ENDPOINTS] = self.endpoints.iter().cloned().collect();
         }
         plan.serialize(serializer)
     }
@@ -118,14 +139,18 @@ impl<'de> Deserialize<'de> for ExtendedPlanRequest {
         let mut plan = json::parse(text.get()).map_err(de::Error::custom)?;
         let take = |command: &mut Value| Some(command.as_object_mut()?.remove(FIELD)?.as_bool());
         let marks: Vec<Mark> = commands_of(&mut plan).map(take).collect();
-        let plan = if marks.iter().all(Option::is_none) {
+        let manifest = plan.get_mut("manifest").and_then(Value::as_object_mut);
+        let endpoints = manifest.and_then(|manifest| manifest.remove(ENDPOINTS));
+        let plan = if marks.iter().all(Option::is_none) && endpoints.is_none() {
             serde_json::from_str(text.get())
         } else {
             serde_json::from_value(plan)
         };
         let plan: PlanRequest = plan.map_err(de::Error::custom)?;
         let internal_commands = marked(&plan.manifest, &marks).map_err(de::Error::custom)?;
-        Ok(ExtendedPlanRequest::new(plan, internal_commands))
+        let endpoints = endpoints.map(serde_json::from_value).transpose();
+        let endpoints = endpoints.map_err(|_| de::Error::custom(NOT_NAMES))?;
+        Ok(ExtendedPlanRequest::new(plan, internal_commands).with_endpoints(endpoints.unwrap_or_default()))
     }
 }
 
@@ -137,6 +162,10 @@ pub struct InternalCommands {
     /// Command names by application version. Versions without internal commands are omitted.
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<String>>))]
     pub versions: BTreeMap<u32, BTreeSet<String>>,
+    /// Endpoint names by application version. Versions without endpoints are omitted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<String>>))]
+    pub endpoints: BTreeMap<u32, BTreeSet<String>>,
 }
 
 #[cfg(test)]
@@ -157,6 +186,22 @@ mod tests {
         for invalid in ["internal = 'yes'", "internl = true", "internal = true, version = 2"] {
             assert!(parse(invalid).is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn endpoints_travel_beside_the_manifest() {
+        let parse = |endpoints| ExtendedManifest::from_toml(&format!("application = 'a'\nversion = 1\n{endpoints}"));
+        assert!(parse("endpoints = 'payments'").is_err());
+        let parsed = parse("endpoints = ['payments']").unwrap();
+        let plan = serde_json::json!({"manifest": parsed.manifest, "code": {"native": true}});
+        let plan: ExtendedPlanRequest = serde_json::from_str(&plan.to_string()).unwrap();
+        let plan = plan.with_endpoints(parsed.endpoints);
+        let text = serde_json::to_string(&plan).unwrap();
+        assert_eq!(serde_json::from_str::<ExtendedPlanRequest>(&text).unwrap(), plan);
+        assert!(
+            serde_json::from_str::<PlanRequest>(&text).is_err(),
+            "a released node must reject it"
+        );
     }
 
     #[test]

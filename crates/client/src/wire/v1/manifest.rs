@@ -11,14 +11,11 @@ pub struct ManifestError(pub(super) String);
 /// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
 /// ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     /// The application's name.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub application: String,
     /// The version number, starting at 1.
-    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub version: u32,
     /// A one-line, human-readable description.
     #[serde(default)]
@@ -47,9 +44,59 @@ pub struct Manifest {
     /// Named JSON values that the application can read through `context.config`.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "json::field::object")]
-    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub config: serde_json::Map<String, serde_json::Value>,
 }
+
+/// The declaration of an application version and its commands, queries, tables and streams. It is the content of
+/// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
+/// ignored.
+#[cfg(feature = "openapi")]
+#[derive(Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[allow(dead_code)] // Only describes `Manifest` together with the field that `ExtendedPlanRequest` adds.
+struct ManifestSchema {
+    /// The application's name.
+    #[schema(pattern = "^[a-z][a-z0-9_-]{0,63}$")]
+    application: String,
+    /// The version number, starting at 1.
+    #[schema(minimum = 1)]
+    version: u32,
+    /// A one-line, human-readable description.
+    #[serde(default)]
+    about: String,
+    /// The path of the module, relative to the manifest. Only the CLI uses this field; servers ignore it.
+    #[serde(default)]
+    module: Option<String>,
+    /// The commands that this version accepts.
+    #[serde(default)]
+    commands: Vec<CommandSpec>,
+    /// The queries that this version accepts.
+    #[serde(default)]
+    queries: Vec<Named>,
+    /// The tables that this version uses.
+    #[serde(default)]
+    tables: Vec<TableSpec>,
+    /// The streams that this version writes to. Each name starts with the application's name and a dot.
+    #[serde(default)]
+    streams: Vec<StreamSpec>,
+    /// Intended differences from the previous version's results, which a rehearsal tolerates.
+    #[serde(default)]
+    expected_differences: Vec<DifferenceSpec>,
+    /// Moves of rows or fields from the previous version's tables to this version's tables.
+    #[serde(default)]
+    moves: Vec<MoveSpec>,
+    /// Named JSON values that the application can read through `context.config`.
+    #[serde(default)]
+    #[schema(value_type = Object)]
+    config: serde_json::Map<String, serde_json::Value>,
+    /// The names of the endpoints that the version may call. Requires level 3. Responses omit this field; see
+    /// `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default)]
+    endpoints: Vec<String>,
+}
+
+#[cfg(feature = "openapi")]
+super::schema::shown_as!(Manifest as "Manifest" in ManifestSchema);
 
 /// A move of rows or fields from a table of the previous version (the source) to a table of this version (the target).
 ///
@@ -130,7 +177,7 @@ struct CommandSchema {
     /// JSON Schemas of the payload, for authors of clients.
     #[serde(default)]
     schemas: Vec<SchemaSpec>,
-    /// Whether only the application's timers can run the command. Requires level 3. Responses omit this field; see
+    /// Whether only the application's timers and calls can run the command. Requires level 3. Responses omit this field; see
     /// `GET /v1/apps/{app}/internal-commands`.
     #[serde(default)]
     internal: bool,
@@ -162,11 +209,11 @@ pub struct SchemaSpec {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DifferenceSpec {
-    /// Location: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND` or `expiry:TABLE`, optionally
+    /// Location: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND`, `expiry:TABLE` or `calls:COMMAND`, optionally
     /// followed by a JSON pointer to the part that may differ.
     #[cfg_attr(
         feature = "openapi",
-        schema(pattern = "^(reply|events|rows|way-back|timers|expiry):[a-z][a-z0-9._-]*(/.*)?$")
+        schema(pattern = "^(reply|events|rows|way-back|timers|expiry|calls):[a-z][a-z0-9._-]*(/.*)?$")
     )]
     pub at: String,
     /// A jq predicate that returns `true` if the difference is intended. Its input is an object with `command`, `key`,

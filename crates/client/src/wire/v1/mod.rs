@@ -7,6 +7,7 @@ mod application;
 mod backup;
 mod batch;
 mod blob;
+mod call;
 mod change;
 mod collection;
 mod command;
@@ -68,6 +69,10 @@ pub use application::{
 pub use backup::{BackupStatus, Resumed};
 pub use batch::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, BatchOutcome};
 pub use blob::Blob;
+pub use call::{
+    CallCount, CallFailure, CallKeys, CallList, CallPauseRequest, CallRecord, CallSummary, CallsChanged,
+    CallsParameters,
+};
 pub use change::{
     AnyChange, AnyChangeList, Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, NodeReadiness, PlanRequest,
     Planned, RevertCause, RevertedAt, Stage, StepRequest, StepTaken, WithoutRequest,

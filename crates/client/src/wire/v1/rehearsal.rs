@@ -18,7 +18,7 @@ pub struct RehearsalRequest {
     /// version is never tolerated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub differences_max: Option<u64>,
-    /// Intended differences: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND` or `expiry:TABLE`,
+    /// Intended differences: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND`, `expiry:TABLE` or `calls:COMMAND`,
     /// each optionally followed by a JSON pointer to the part that may differ (`rows:accounts/balance`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected: Vec<String>,

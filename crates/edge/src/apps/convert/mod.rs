@@ -75,8 +75,9 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         differences: differences.collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
-        // The caller adds the internal commands, because `wire::Manifest` cannot represent them.
+        // The caller adds the internal commands and the endpoints, because `wire::Manifest` cannot represent them.
         internal: Default::default(),
+        endpoints: Default::default(),
         config: if manifest.config.is_empty() {
             String::new()
         } else {

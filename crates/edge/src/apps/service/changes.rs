@@ -90,6 +90,9 @@ pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(Plan
     if !request.internal_commands.is_empty() {
         safeguards.contract.get_or_insert_default().internal = request.internal_commands;
     }
+    if !request.endpoints.is_empty() {
+        safeguards.contract.get_or_insert_default().endpoints = request.endpoints;
+    }
     let plan = PlanApplication {
         manifest: convert::read_manifest(plan.manifest),
         code: convert::read_code(plan.code, api.meter)?,

@@ -1,4 +1,4 @@
-//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers or roles.
+//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers, calls or roles.
 //!
 //! The source checks this, because the destination may run release 0.2.0.
 
@@ -11,7 +11,7 @@ use crate::http::cursor::Range;
 use crate::migration::remote::other_cluster;
 use crate::service::{Api, Scan};
 
-/// Proposes a handover step with `propose`, unless the destination would lose timers or roles.
+/// Proposes a handover step with `propose`, unless the destination would lose timers, calls or roles.
 ///
 /// # Errors
 /// Returns an error if the proposal fails or the destination's level cannot be read.
@@ -51,9 +51,10 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
     propose(requested).await
 }
 
-/// Describes the timers or roles that the cluster at `addresses` would lose.
+/// Describes the timers, calls or roles that the cluster at `addresses` would lose.
 async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitError> {
-    let Some(lost) = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api)) else {
+    let lost = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api));
+    let Some(lost) = lost.or_else(|| calls(api)) else {
         return Ok(None);
     };
     let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
@@ -62,6 +63,14 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
     let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
     Ok((level < Feature::FailedTimers.level())
         .then(|| format!("the destination is at level {level} and would delete {lost}, or raise its level first")))
+}
+
+fn calls(api: &Api) -> Option<String> {
+    let state = api.cluster.call_overview().state;
+    let name = &state.routes.keys().next()?.application;
+    Some(format!(
+        "the calls of {name}. Wait for them or cancel them (seachange call list {name})"
+    ))
 }
 
 /// Describes a role that release 0.2.0 cannot decode. That release would discard all roles and tokens.

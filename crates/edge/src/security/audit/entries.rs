@@ -17,7 +17,7 @@ use machine::{
     Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
     Manifest, MemberUpdate, MembershipOptions, MeterNumber, Offset, PlanApplication, PlanDirection, PlanMembers,
     PlanSecurity, PlanWithSafeguards, ProceedWithout, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
-    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, UpdateMember, Version,
+    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, UpdateMember, Version, calls,
 };
 
 use crate::apps::service::step_named;
@@ -39,6 +39,7 @@ const AUTHORITIES_RECORDED_BYTES_MAX: usize = 4 << 10;
 /// An operation whose rejection is recorded in the audit stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
+    CancelCalls,
     CancelTimers,
     ChangeCollections,
     ChangeMembers,
@@ -48,11 +49,14 @@ pub(crate) enum Operation {
     ProceedWithoutNodes,
     HoldLevel,
     UpdateMember,
+    PauseCalls,
     PurgeApplication,
     PurgeTable,
     RaiseLevel,
     ReleaseLevel,
     RemoveApplication,
+    ResumeCalls,
+    RetryCalls,
     RetryTimers,
     SetAccess,
     SetSetting,
@@ -102,6 +106,12 @@ impl Operation {
             // These entries are deliberately invalid, so that apply always rejects them.
             Operation::CancelTimers => no_timers(application, TimerAction::Cancel),
             Operation::RetryTimers => no_timers(application, TimerAction::Retry),
+            Operation::CancelCalls => no_calls(application, calls::Action::Cancel),
+            Operation::RetryCalls => no_calls(application, calls::Action::Retry),
+            Operation::PauseCalls | Operation::ResumeCalls => Body::PauseCalls(calls::Pause {
+                endpoint: Some(String::new()),
+                is_paused: self == Operation::PauseCalls,
+            }),
             Operation::ChangeCollections => invalid_documents_plan(catalog),
             Operation::ChangeMembers => invalid_members_plan(catalog),
             Operation::ProceedWithoutNodes => Body::ProceedWithout(ProceedWithout {
@@ -145,6 +155,14 @@ fn security_plan(catalog: &Catalog, request: TlsRequest) -> Option<Body> {
     let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_RECORDED_BYTES_MAX;
     let security = if is_small { after } else { before.clone() };
     Some(Body::PlanSecurity(PlanSecurity { security, finalize }))
+}
+
+fn no_calls(application: String, action: calls::Action) -> Body {
+    Body::ResolveCalls(calls::Resolve {
+        application,
+        action,
+        keys: Vec::new(),
+    })
 }
 
 fn no_timers(application: String, action: TimerAction) -> Body {

@@ -26,7 +26,10 @@ pub(super) async fn find(
     if !versions.any(|known| known.manifest.version == version && is_same(known, package)) {
         return Ok(None);
     }
-    if super::timers::internal_commands(admin, &app.name, version).await? != package.internal_commands {
+    let mut declared = admin.internal_commands(&app.name).await?;
+    if declared.versions.remove(&version).unwrap_or_default() != package.internal_commands
+        || declared.endpoints.remove(&version).unwrap_or_default() != package.endpoints
+    {
         return Ok(None);
     }
     if app.in_force == Some(version) {

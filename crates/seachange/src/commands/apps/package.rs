@@ -28,6 +28,8 @@ pub struct Package {
     pub code: PackagedCode,
     /// Commands that the manifest marks as `internal`.
     pub internal_commands: BTreeSet<String>,
+    /// The endpoints that the manifest lists.
+    pub endpoints: BTreeSet<String>,
 }
 
 /// The code of a [`Package`].
@@ -92,6 +94,7 @@ impl Package {
             manifest: manifest.manifest,
             code,
             internal_commands: manifest.internal_commands,
+            endpoints: manifest.endpoints,
         }
     }
 
@@ -109,6 +112,7 @@ impl Package {
         })?;
         Ok(Contract {
             internal: self.internal_commands.clone(),
+            endpoints: self.endpoints.clone(),
             ..contract.unwrap_or_default()
         })
     }
@@ -224,7 +228,7 @@ impl Package {
             rehearse: options.rehearse.clone(),
             verify_data: options.verify_data,
         };
-        ExtendedPlanRequest::new(plan, self.internal_commands.clone())
+        ExtendedPlanRequest::new(plan, self.internal_commands.clone()).with_endpoints(self.endpoints.clone())
     }
 }
 

@@ -10,9 +10,12 @@ macro_rules! sources {
 }
 
 /// All SDK files except `Cargo.toml`.
-const SOURCES: [(&str, &str); 24] = sources![
+const SOURCES: [(&str, &str); 28] = sources![
     "src/application.rs",
+    "src/base64.rs",
     "src/blob.rs",
+    "src/call.rs",
+    "src/call_result.rs",
     "src/caller.rs",
     "src/context.rs",
     "src/guest/append.rs",
@@ -32,6 +35,7 @@ const SOURCES: [(&str, &str); 24] = sources![
     "src/scan.rs",
     "src/table.rs",
     "src/testing/mod.rs",
+    "src/testing/calls.rs",
     "src/testing/indexes.rs",
     "src/timer.rs",
     "src/unknown.rs",

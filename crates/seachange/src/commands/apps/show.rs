@@ -10,6 +10,7 @@ use machine::translate_about;
 use super::{active_version, timers, warnings};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
+use crate::commands::calls::show as calls;
 
 /// The number of recent versions that `app show` describes, in addition to the active one.
 const VERSIONS_SHOWN: usize = 5;
@@ -23,7 +24,7 @@ pub struct ShowArguments {
     /// Name of the application
     pub app: String,
     /// Show only this version, even if it is archived
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["usage", "timers"])]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["usage", "timers", "calls"])]
     pub version: Option<u32>,
     /// Show how often and how recently each command was sent, which event version each consumer receives, and how many
     /// timers are pending for each command
@@ -32,6 +33,9 @@ pub struct ShowArguments {
     /// Show the application's pending timers
     #[arg(long, conflicts_with = "usage")]
     pub timers: bool,
+    /// Show the application's pending and failed calls to other systems
+    #[arg(long, conflicts_with_all = ["usage", "timers"])]
+    pub calls: bool,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -53,7 +57,15 @@ impl ShowArguments {
             let page = async |parameters: &TimersParameters| admin.timers(&self.app, parameters).await;
             return timers::print_all(self.cluster.json, page).await;
         }
-        self.cluster.print(&app, describe(&app))
+        if self.calls {
+            return calls::print_calls(&admin, &self.app, false, self.cluster.json).await;
+        }
+        let mut text = describe(&app);
+        if !self.cluster.json {
+            let version = self.version.or(app.in_force).unwrap_or_default();
+            text += &calls::describe_application(&admin, &self.app, version).await?;
+        }
+        self.cluster.print(&app, text)
     }
 
     async fn fetch(&self, admin: &Admin) -> anyhow::Result<ApplicationInfo> {

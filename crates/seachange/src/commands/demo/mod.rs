@@ -9,6 +9,7 @@ mod console;
 pub mod ledger;
 mod load;
 pub mod local_cluster;
+pub mod receiver;
 pub mod resources;
 pub mod side_by_side;
 pub mod tables;

@@ -1,10 +1,12 @@
 //! The settings that release 0.2.0 did not have. [`Config`] and [`Flags`] are released, and cannot gain fields.
 
+use std::path::PathBuf;
+
 use super::backup::{Backup, BackupFlags};
 use super::founding::{Founding, FoundingFlags, resolve_with_join_list};
 use super::identity::{Identity, IdentityFlags};
 use super::kafka::{Kafka, KafkaFlags};
-use super::setting::{self, Source as _, settings, value};
+use super::setting::{self, Source as _, optional, settings, value};
 use super::tiering::{Tiering, TieringFlags};
 use super::{Config, Error, Flags, file, kind, read};
 
@@ -17,6 +19,8 @@ settings! {
         /// Maximum disk space for compiled modules, which a restart loads instead of compiling them; 0 disables the
         /// cache
         module_cache_bytes: Size.default_value("512MiB").range(0..=1 << 40) => module_cache_bytes: u64 = value;
+        /// TOML file with the endpoints that applications may call; the same on every node
+        endpoints_file: File.if_unset("no endpoints") => endpoints_file: Option<PathBuf> = optional;
     }
     nested {
         founding: FoundingFlags;

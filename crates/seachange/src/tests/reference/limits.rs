@@ -8,6 +8,28 @@ fn size(bytes: usize) -> String {
     in_units(bytes as u64, &[(" MiB", 1 << 20), (" KiB", 1 << 10), (" bytes", 1)])
 }
 
+fn call_limits() -> [(&'static str, String); 6] {
+    let count = in_units(limits::CALLS_MAX, &[(",000", 1000)]);
+    let headers = format!("{}, {}", limits::CALL_HEADERS_MAX, size(limits::CALL_HEADER_BYTES_MAX));
+    [
+        (
+            "pending and failed calls of an application, bytes of all of them",
+            format!("{count}, {}", size(limits::CALLS_BYTES_MAX as usize)),
+        ),
+        ("request, as a JSON document", size(limits::DOCUMENT_BYTES_MAX)),
+        ("path and query", size(limits::CALL_PATH_BYTES_MAX)),
+        ("headers of a request or a result, bytes of all of them", headers),
+        (
+            "body of a response, beyond which it is truncated",
+            size(limits::CALL_RESPONSE_BYTES_MAX),
+        ),
+        (
+            "time until the deadline",
+            in_units(limits::CALL_WITHIN_MS_MAX, &[(" days", 86_400_000)]),
+        ),
+    ]
+}
+
 #[test]
 fn limits_page_matches_constants() {
     let data = [
@@ -63,8 +85,14 @@ fn limits_page_matches_constants() {
         ),
         ("applications of a cluster", limits::APPLICATIONS_MAX.to_string()),
     ];
+    let calls = call_limits();
     let mut tables = Tables::default();
-    for (table, rows) in [("data", &data[..]), ("execution", &execution), ("modules", &modules)] {
+    for (table, rows) in [
+        ("data", &data[..]),
+        ("execution", &execution),
+        ("modules", &modules),
+        ("calls", &calls),
+    ] {
         for (item, limit) in rows {
             tables.add_row(table, &[("Item", item), ("Limit", limit)]);
         }

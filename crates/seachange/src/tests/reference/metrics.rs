@@ -22,6 +22,7 @@ const SECTIONS: &Sections = &[
     ("kafka", "kafka_"),
     ("backup", "backup_ paused"),
     ("tiering", "tiering_"),
+    ("calls", "calls_"),
     ("authentication", "sign_in_"),
     ("storage", "state_ checkpoint_ snapshot stream_ disk_"),
     ("logging", "log_lines_ slow_ traces_ spans_"),

@@ -108,6 +108,10 @@ async fn rejections_are_recorded_at_the_latest_level() {
         ("POST", "/v1/level/release", "RegisterNode", "operate"),
         ("POST", "/v1/apps/a/timers/failed/retry", "ResolveTimers", "change a"),
         ("POST", "/v1/apps/a/timers/failed/cancel", "ResolveTimers", "change a"),
+        ("POST", "/v1/apps/a/calls/retry", "ResolveCalls", "change a"),
+        ("POST", "/v1/apps/a/calls/cancel", "ResolveCalls", "change a"),
+        ("POST", "/v1/calls/pause", "PauseCalls", "operate"),
+        ("POST", "/v1/calls/resume", "PauseCalls", "operate"),
     ] {
         let event = recorded(&node, node.address(), method, path, "").await;
         let fields = ["entry", "right", "outcome", "code"].map(|field| event[field].as_str().unwrap());

@@ -7,7 +7,8 @@ use machine::{ANONYMOUS, BUILT_IN, Digest};
 use serde_json::{Value, json};
 
 use super::{ADMIN, LIBRARIAN, Secured, request, text};
-use crate::binary::{CommandLine, app, cluster};
+use crate::binary::{CommandLine, app, cluster, program, start_cluster};
+use crate::calls::Receiver;
 use crate::timers::Alarm;
 
 /// A principal with a token but no role.
@@ -179,7 +180,7 @@ async fn state(node: &Secured) -> BTreeMap<String, Value> {
     let mut paths = Vec::new();
     for application in node.get("/v1/apps").await["apps"].as_array().unwrap() {
         let application = application["name"].as_str().unwrap();
-        paths.extend(["", "/timers", "/timers/failed"].map(|part| format!("apps/{application}{part}")));
+        paths.extend(["", "/timers", "/timers/failed", "/calls"].map(|part| format!("apps/{application}{part}")));
         for table in node.get(&format!("/v1/apps/{application}/tables")).await["tables"]
             .as_array()
             .unwrap()
@@ -190,13 +191,23 @@ async fn state(node: &Secured) -> BTreeMap<String, Value> {
             ));
         }
     }
-    let lists = "access changes/all collections consumers entries/skipped handover level migrations roles settings \
+    let lists = "access calls changes/all collections consumers entries/skipped handover level migrations roles settings \
                  streams takeovers tls tokens topics";
     let mut state = BTreeMap::new();
     for path in paths.into_iter().chain(lists.split_whitespace().map(str::to_owned)) {
         let mut value = node.get(&format!("/v1/{path}")).await;
         // Old versions are garbage-collected in the background. A new version would appear as a change.
-        remove_members(&mut value, &["index", "blockers", "bytes", "segments"]);
+        remove_members(
+            &mut value,
+            &[
+                "index",
+                "blockers",
+                "bytes",
+                "segments",
+                "oldest_ms",
+                "next_attempt_in_ms",
+            ],
+        );
         if path.starts_with("apps") && !path.ends_with("/rows") {
             remove_members(&mut value, &["versions"]);
         }
@@ -313,11 +324,14 @@ async fn every_route_has_a_line() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_route_permits_only_its_roles() {
-    let (cluster, _) = cluster(1).await;
+    let receiver = Receiver::start(|_, _| None).await;
+    let flags = ["--endpoints-file", &receiver.endpoints_file("caller")];
+    let cluster = start_cluster(program(), 1, &flags, &environment::real::environment()).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     line.ok(&["app", "install", Alarm::new(1, "").path()]);
     line.ok(&["app", "upgrade", "alarm", Alarm::new(2, "").path()]);
+    line.install("caller-wat");
     let mut node = Secured::secure(cluster).await;
     let address = node.address().to_owned();
     check_section(&mut node, "one node", &address).await;

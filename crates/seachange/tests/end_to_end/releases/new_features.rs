@@ -80,6 +80,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(timers(cluster)),
     },
     Step {
+        name: "calls",
+        features: &[Feature::Calls],
+        run: |cluster| Box::pin(declare_endpoint(cluster)),
+    },
+    Step {
         name: "migration",
         features: &[Feature::VerifiedMigrations],
         run: |cluster| Box::pin(migrate(cluster)),
@@ -185,6 +190,17 @@ async fn timers(cluster: &mut LocalCluster) {
         .is_empty()
     {}
     ok(program(), cluster, &["app", "timers", "retry", "alarm", "2"]);
+}
+
+/// Leaves calls to one endpoint paused, and an aborted installation of a version that lists an endpoint.
+async fn declare_endpoint(cluster: &mut LocalCluster) {
+    use seachange::commands::apps::package::{Package, PlanOptions};
+    let options = client::Options::new(cluster.addresses());
+    let admin = client::Admin::new(environment::real::environment(), options).unwrap();
+    let package = Package::read(&app("caller-wat"), false).unwrap();
+    let change = package.plan(&admin, &PlanOptions::FINALIZE).await.unwrap();
+    ok(program(), cluster, &["change", "abort", &change.to_string()]);
+    ok(program(), cluster, &["call", "pause", "receiver"]);
 }
 
 /// Copies an application from another cluster, and starts a journal of the ledger.

@@ -62,14 +62,15 @@ pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Resul
     Ok(blocking.map(health::summary).collect())
 }
 
-/// Returns whether a finding makes it unsafe to stop a node. Problems with timers, credentials and the backup do not,
+/// Returns whether a finding makes it unsafe to stop a node. Problems with timers, calls, credentials and the backup do not,
 /// because a rolling restart may be how the operator fixes them.
 fn blocks_restart(finding: &HealthFinding) -> bool {
     use HealthCode as C;
     let is_timers = matches!(finding.code, C::TimersLate | C::TimersFailed | C::TimersUncounted);
     let is_expiry = matches!(finding.code, C::CertificateExpiring | C::CaExpiring | C::TokenExpiring);
     let is_backup = matches!(finding.code, C::BackupLagging | C::BackupGap);
-    finding.severity != HealthSeverity::Info && !is_timers && !is_expiry && !is_backup
+    let is_calls = matches!(finding.code, C::CallsFailed | C::CallsDelayed);
+    finding.severity != HealthSeverity::Info && !is_timers && !is_calls && !is_expiry && !is_backup
 }
 
 /// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.

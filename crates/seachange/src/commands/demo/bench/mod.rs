@@ -1,6 +1,7 @@
 //! Benchmarks a cluster with a minimal application, in which each command writes one row.
 
 pub mod backup;
+pub mod calls;
 mod histogram;
 mod load;
 pub mod migration;

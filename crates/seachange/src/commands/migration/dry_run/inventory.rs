@@ -1,5 +1,7 @@
 //! The state of two clusters, as their public APIs report it.
 
+use std::collections::BTreeSet;
+
 use client::wire::{
     ApplicationInfo, Code, Collection, CollectionList, ConsumerRecord, HandoverRecord, MigrationRecord, SettingRecord,
     StreamRecord, TimersParameters, TopicRecord, VersionInfo,
@@ -25,6 +27,8 @@ pub(super) struct Inventory {
     pub consumers: Vec<ConsumerRecord>,
     /// The source's applications that have timers which only level 3 preserves.
     pub unportable_timers: Vec<String>,
+    /// The source's applications that have calls, which require level 3.
+    pub with_calls: BTreeSet<String>,
     /// The destination's running migrations from the source.
     pub migrations: Vec<MigrationRecord>,
 }
@@ -72,6 +76,7 @@ impl Inventory {
                 }
             }
         }
+        let calls = source.call_summary().await?.counts;
         Ok(Inventory {
             source: theirs,
             destination: ours,
@@ -80,6 +85,7 @@ impl Inventory {
             topics: topics.topics,
             consumers: consumers.consumers,
             unportable_timers,
+            with_calls: calls.into_iter().map(|count| count.application).collect(),
             migrations,
         })
     }

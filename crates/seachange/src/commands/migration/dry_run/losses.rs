@@ -39,6 +39,13 @@ pub(super) fn findings(inventory: &Inventory, excluded: &[String]) -> Vec<Takeov
         );
         finding("unportable_timers", Status::Blocked, name, message)
     }));
+    findings.extend(inventory.with_calls.iter().map(|name| {
+        let message = format!(
+            "the source does not hand over to level 2 while {name} has calls. Wait for them or cancel them (seachange call \
+             list {name})"
+        );
+        finding("unportable_calls", Status::Blocked, name, message)
+    }));
     let mut acceptable = applications(inventory, excluded);
     acceptable.extend(streams(inventory));
     for topic in inventory.topics.iter().map(|topic| &topic.name) {

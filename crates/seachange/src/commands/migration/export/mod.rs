@@ -33,7 +33,7 @@ Examples:
   seachange migrate export --app ledger --out ledger.ndjson --strict --exclude ledger.transfers
 
 Each line contains a row with its table, shape and expiry time. A collection is exported with its rules, files and earlier versions.
-Streams, consumers and timers are not exported. The command first lists those that the application has on standard error.
+Streams, consumers, timers and calls are not exported. The command first lists those that the application has on standard error.
 Import the file with `seachange migrate start --from ledger.ndjson --app ledger`.")]
 pub struct ExportArguments {
     /// Name of the application

@@ -78,11 +78,12 @@ pub(super) async fn outside_tables(admin: &Admin, application: &str) -> Vec<Omis
         limit: Some(TIMERS_COUNTED_MAX),
         ..TimersParameters::default()
     };
-    let (streams, consumers, pending, failed, retained) = futures::join!(
+    let (streams, consumers, pending, failed, calls, retained) = futures::join!(
         streams(admin, application),
         consumers(admin, application),
         admin.timers(application, &page),
         admin.failed_timers(application, &page),
+        calls(admin, application),
         retained_tables(admin, application),
     );
     let pending = pending.map(|page| timers("pending_timers", format!("{application}:timers"), "pending", &page));
@@ -93,6 +94,7 @@ pub(super) async fn outside_tables(admin: &Admin, application: &str) -> Vec<Omis
         ("consumers", consumers),
         ("timers", pending),
         ("failed-timers", failed),
+        ("calls", calls),
         ("retained-tables", retained),
     ] {
         match result {
@@ -142,6 +144,15 @@ fn timers(code: &'static str, name: String, state: &str, page: &Rows) -> Vec<Omi
     let (count, bound) = (page.rows.len() as u64, if page.more { "at least " } else { "" });
     let message = format!("{state} timers: {bound}{}", output::grouped(count));
     Vec::from_iter((count > 0).then(|| Omission::new(code, name, Some(count), message)))
+}
+
+async fn calls(admin: &Admin, application: &str) -> Result<Vec<Omission>, Error> {
+    let counts = admin.call_summary().await?.counts;
+    let own = counts.iter().filter(|count| count.application == application);
+    let count: u64 = own.map(|count| count.pending + count.failed).sum();
+    let message = format!("pending and failed calls: {}", output::grouped(count));
+    let omission = Omission::new("calls", format!("{application}:calls"), Some(count), message);
+    Ok(Vec::from_iter((count > 0).then_some(omission)))
 }
 
 async fn retained_tables(admin: &Admin, application: &str) -> Result<Vec<Omission>, Error> {
