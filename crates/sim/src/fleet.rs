@@ -20,6 +20,7 @@ use store::state::Backend;
 
 use crate::oracles::logged_errors;
 use crate::script::Script;
+use crate::workloads::{Workload, calls};
 use crate::world::{
     Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, Rng, SimBucket, SimDisk, SimNetwork, World,
 };
@@ -137,6 +138,8 @@ pub struct Fleet {
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
+    /// Whether nodes may call the receiver of the calls workload.
+    has_endpoints: bool,
     /// The destination of the first cluster's backup, if it has one.
     pub bucket: Option<SimBucket>,
     /// The bucket of tiered storage, if the script enables it. Both clusters use it.
@@ -171,6 +174,7 @@ impl Fleet {
             rng,
             sizes,
             serves_kafka: false,
+            has_endpoints: script.workloads.contains(&Workload::Calls),
             bucket: script.backup.then(|| {
                 let bucket = SimBucket::new(Rng::new(script.seed, "bucket"));
                 bucket.state().objects.insert(FOREIGN_OBJECT.to_owned(), Vec::new());
@@ -207,7 +211,7 @@ impl Fleet {
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
-        let (bucket, tier) = (self.bucket.clone(), self.tier.clone());
+        let (bucket, tier, has_endpoints) = (self.bucket.clone(), self.tier.clone(), self.has_endpoints);
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
@@ -247,6 +251,7 @@ impl Fleet {
                 level_max,
                 backup,
                 tiering,
+                endpoints: has_endpoints.then(|| calls::endpoints(&incarnation.environment)),
             },
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),

@@ -5,7 +5,7 @@ use super::{Run, SET_UP_MAX};
 use crate::fleet::{FIRST, HTTP_PORT, Machine, data, start_client_machine};
 use crate::oracles::watch::Finding;
 use crate::script::Script;
-use crate::workloads::Target;
+use crate::workloads::{Target, Workload, calls};
 use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
@@ -35,7 +35,12 @@ impl Run {
         };
         for &workload in &script.workloads {
             let rng = Rng::new(script.seed, &workload.to_string());
-            let incarnation = start_client_machine(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
+            let host = if workload == Workload::Calls {
+                calls::RECEIVER
+            } else {
+                Host(HOST_FIRST + workload as u8)
+            };
+            let incarnation = start_client_machine(&self.world, &self.network, &rng, host);
             let started = self
                 .workloads
                 .start(workload, &incarnation.environment, target.clone(), rng);

@@ -3,6 +3,7 @@
 //! A workload is one task on a client machine. It uses only the public protocols, retries through faults, and returns a
 //! [`Finding`] as soon as a response violates an invariant. When asked to stop, it makes its final checks and returns.
 
+pub mod calls;
 mod context;
 mod documents;
 mod expiry;
@@ -48,11 +49,13 @@ pub enum Workload {
     Migration,
     /// A transactional Kafka producer that outlives recoveries in which acknowledged entries are lost.
     KafkaRecovery,
+    /// Calls to a receiver that is slow and unreliable.
+    Calls,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 8] = [
+    pub const ALL: [Workload; 9] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -61,6 +64,7 @@ impl Workload {
         Workload::Expiry,
         Workload::Migration,
         Workload::KafkaRecovery,
+        Workload::Calls,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -80,9 +84,9 @@ impl Workload {
         matches!(self, Workload::Kafka | Workload::Migration | Workload::KafkaRecovery)
     }
 
-    /// Returns whether the workload runs only in the plans that were written for it.
+    /// Returns whether the workload runs only in the plans and scenarios that were written for it.
     fn has_own_plans(self) -> bool {
-        matches!(self, Workload::Migration | Workload::KafkaRecovery)
+        matches!(self, Workload::Migration | Workload::KafkaRecovery | Workload::Calls)
     }
 
     /// Returns the keyword used in scripts.
@@ -97,6 +101,7 @@ impl Workload {
             Workload::Expiry => "expiry",
             Workload::Migration => "migration",
             Workload::KafkaRecovery => "kafka-recovery",
+            Workload::Calls => "calls",
         }
     }
 
@@ -111,6 +116,7 @@ impl Workload {
             Workload::Expiry => Feature::HiddenExpiredRows,
             Workload::Migration => Feature::VerifiedMigrations,
             Workload::KafkaRecovery => Feature::Transactions,
+            Workload::Calls => Feature::Calls,
         }
     }
 
@@ -125,6 +131,7 @@ impl Workload {
             Workload::Expiry => expiry::run(context).await,
             Workload::Migration => migration::run(context).await,
             Workload::KafkaRecovery => kafka::run_through_recoveries(context).await,
+            Workload::Calls => calls::run(context).await,
         }
     }
 }
@@ -145,6 +152,7 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
     if workloads.contains(&Workload::Migration) {
         all.extend(migration::shop_versions());
     }
+    all.extend(workloads.contains(&Workload::Calls).then(calls::application));
     all
 }
 

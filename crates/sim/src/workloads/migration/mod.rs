@@ -54,6 +54,8 @@ enum Part {
     Shop,
     /// The Kafka workload, which checks its invariants at every response.
     Kafka,
+    /// The calls workload, which runs through takeovers in its own scenario.
+    Calls,
 }
 
 /// Returns the parts that cover a kind of state. The match has no wildcard, so that a new kind needs a decision here.
@@ -70,6 +72,7 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         StateKind::Consumers | StateKind::Roles | StateKind::Tokens | StateKind::Settings => &[Part::Administration],
         StateKind::Topics => &[Part::Kafka, Part::Administration],
         StateKind::Producers | StateKind::Groups => &[Part::Kafka],
+        StateKind::Calls => &[Part::Calls],
         // The operator's steps create and check this state.
         StateKind::Migrations | StateKind::Changes => &[],
         // The action `watch` checks that a client of a feed recovers from a switch.
@@ -118,6 +121,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     let parts: BTreeSet<Part> = StateKind::ALL
         .iter()
         .flat_map(|kind| parts_of(*kind))
+        .filter(|part| **part != Part::Calls)
         .copied()
         .collect();
     let rounds = &Mutex::new(Rounds::default());
@@ -125,6 +129,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     // `Records` comes first, because its events must exist before a consumer can commit an offset.
     for &part in &parts {
         tasks.push(match part {
+            Part::Calls => continue,
             Part::Records => exercise(context, rounds, part, Records::new(clusters).await?).boxed(),
             Part::Collections => exercise(context, rounds, part, Collections::new(clusters).await?).boxed(),
             Part::Administration => exercise(context, rounds, part, Administration::new(clusters).await?).boxed(),
@@ -178,7 +183,7 @@ async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, parts: BTreeSe
         let verifies = |part: &Part| match part {
             Part::Records | Part::Collections | Part::Administration => true,
             Part::Shop => clusters.mapping.get().is_some(),
-            Part::Kafka => false,
+            Part::Kafka | Part::Calls => false,
         };
         parts.iter().copied().filter(verifies).collect()
     };
