@@ -250,6 +250,22 @@ groups:
           summary: "commands are failing with {{ $labels.code }} ({{ $labels.instance }})"
           runbook: "docs/runbooks/application-traps.md"
 
+      - alert: SeachangeCallsDelayed
+        expr: max by (cluster, application, endpoint) (seachange_calls_oldest_seconds * on (job, instance) group_left (cluster) seachange_node_info) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "a call of {{ $labels.application }} to {{ $labels.endpoint }} has been pending for more than 15 minutes in cluster {{ $labels.cluster }}"
+          runbook: "docs/guides/calls.md#monitoring"
+
+      - alert: SeachangeCallsFailed
+        expr: max by (cluster, application, endpoint) (seachange_calls_failed * on (job, instance) group_left (cluster) seachange_node_info) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.application }} has failed calls to {{ $labels.endpoint }} in cluster {{ $labels.cluster }}"
+          runbook: "docs/guides/calls.md#monitoring"
+
       - alert: SeachangeSplitBrain
         expr: seachange_migration_problems{code="split_brain"} > 0
         labels: {severity: critical}

@@ -448,3 +448,29 @@ tests:
             exp_annotations:
               summary: "the cluster of a:1 and a related cluster both accept writes"
               runbook: "docs/runbooks/split-brain.md"
+
+  - name: delayed and failed calls
+    interval: 1m
+    input_series:
+      - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x20'}
+      - {series: 'seachange_node_info{job="seachange", instance="b:1", cluster="bb"}', values: '1x20'}
+      - {series: 'seachange_calls_oldest_seconds{job="seachange", instance="a:1", application="shop", endpoint="payments"}', values: '0+60x20'}
+      - {series: 'seachange_calls_oldest_seconds{job="seachange", instance="b:1", application="shop", endpoint="payments"}', values: '1x20'}
+      - {series: 'seachange_calls_failed{job="seachange", instance="a:1", application="shop", endpoint="payments"}', values: '2x20'}
+      - {series: 'seachange_calls_failed{job="seachange", instance="b:1", application="shop", endpoint="payments"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: SeachangeCallsDelayed, exp_alerts: []}
+      - eval_time: 18m
+        alertname: SeachangeCallsDelayed
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: aa, application: shop, endpoint: payments}
+            exp_annotations:
+              summary: "a call of shop to payments has been pending for more than 15 minutes in cluster aa"
+              runbook: "docs/guides/calls.md#monitoring"
+      - eval_time: 6m
+        alertname: SeachangeCallsFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: aa, application: shop, endpoint: payments}
+            exp_annotations:
+              summary: "shop has failed calls to payments in cluster aa"
+              runbook: "docs/guides/calls.md#monitoring"
