@@ -52,10 +52,10 @@ export class Cluster {
   adminToken?: string;
 
   /** Starts the nodes `a`, `b` and so on, and waits until all are voters. */
-  async start(size: number): Promise<void> {
+  async start(size: number, ...flags: string[]): Promise<void> {
     const [first, ...others] = Array.from("abcde".slice(0, size));
-    await this.addNode(first ?? "a", "--zone", "zone-a");
-    await Promise.all(others.map((name) => this.addNode(name, "--zone", `zone-${name}`)));
+    await this.addNode(first ?? "a", "--zone", "zone-a", ...flags);
+    await Promise.all(others.map((name) => this.addNode(name, "--zone", `zone-${name}`, ...flags)));
     const voters = async (): Promise<number> => {
       const { members } = await this.request<{ members: { voter: boolean }[] }>("GET", "/v1/status");
       return members.filter((member) => member.voter).length;

@@ -12,17 +12,17 @@ export const HTML = "<img src=x onerror=alert(1)><b id=injected>bold</b>";
 
 interface Fixtures {
   /** Starts a cluster that is stopped after the test. */
-  startCluster: (size?: number) => Promise<Cluster>;
+  startCluster: (size?: number, ...flags: string[]) => Promise<Cluster>;
 }
 
 export const test = base.extend<Fixtures>({
   // Depending on the page makes Playwright take its failure screenshot while the cluster is still running.
   startCluster: async ({ page }, use) => {
     const clusters: Cluster[] = [];
-    await use(async (size = 1) => {
+    await use(async (size = 1, ...flags) => {
       const cluster = new Cluster();
       clusters.push(cluster);
-      await cluster.start(size);
+      await cluster.start(size, ...flags);
       return cluster;
     });
     await page.close();

@@ -2,11 +2,12 @@ import type { ReactNode } from "react";
 import { Navigate, Route, Routes } from "react-router";
 import { Badge, Loaded, Page, Tabs } from "../../components";
 import { Permitted } from "../../components/Permitted";
+import { CallsTab } from "./CallsTab";
 import { DeployButton } from "./DeployButton";
 import { currentVersion, describe, pathOf, type Application } from "./manifest";
 import { ManifestTab } from "./ManifestTab";
 import { Notices } from "./Notices";
-import { useApplication, useFailedTimerCount } from "./reads";
+import { useApplication, useFailedTimerCount, useInternalCommands } from "./reads";
 import { SendTab } from "./send/SendTab";
 import { StatusBadge } from "./StatusBadge";
 import { TimersTab } from "./TimersTab";
@@ -21,6 +22,16 @@ function Views({ application }: { application: Application }): ReactNode {
       <TimersTab app={name} kind={kind} />
     </Permitted>
   );
+  const calls = (onlyFailed: boolean): ReactNode => (
+    <Permitted key={String(onlyFailed)} permission={`read ${name} calls`} purpose="read this application’s calls">
+      <CallsTab app={name} failed={onlyFailed} />
+    </Permitted>
+  );
+  const hasEndpoints = Object.keys(useInternalCommands(name).data?.endpoints ?? {}).length > 0;
+  const callTabs: [string, string][] = [
+    ["Calls", pathOf(name, "/calls")],
+    ["Failed calls", pathOf(name, "/calls/failed")],
+  ];
   return (
     <>
       <Notices application={application} />
@@ -31,6 +42,7 @@ function Views({ application }: { application: Application }): ReactNode {
           ["Usage", pathOf(name, "/usage")],
           ["Pending timers", pathOf(name, "/timers")],
           [<>Failed timers {failed && <Badge tone="danger">{failed}</Badge>}</>, pathOf(name, "/timers/failed")],
+          ...(hasEndpoints ? callTabs : []),
           ["Send a request", pathOf(name, "/send")],
         ]}
       />
@@ -40,6 +52,8 @@ function Views({ application }: { application: Application }): ReactNode {
         <Route path="usage" element={<UsageTab application={application} />} />
         <Route path="timers" element={timers("pending")} />
         <Route path="timers/failed" element={timers("failed")} />
+        <Route path="calls" element={calls(false)} />
+        <Route path="calls/failed" element={calls(true)} />
         <Route path="send" element={<SendTab application={application} />} />
         <Route path="*" element={<Navigate to={pathOf(name)} replace />} />
       </Routes>

@@ -111,6 +111,11 @@ export function Declarations({ manifest, isActive }: DeclarationsProps): ReactNo
           ]}
         />
       </Card>
+      {Boolean(manifest.endpoints?.length) && (
+        <Card title="Endpoints" description="The systems that this version can call.">
+          {manifest.endpoints?.join(", ")}
+        </Card>
+      )}
       {settings.length > 0 && (
         <Card title="Configuration">
           <Json value={manifest.config} />

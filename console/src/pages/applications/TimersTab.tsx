@@ -1,11 +1,12 @@
 import { AlarmClock, AlarmClockCheck } from "lucide-react";
 import type { ReactNode } from "react";
-import { useLocation, useSearchParams } from "react-router";
+import { useSearchParams } from "react-router";
 import { isJsonObject } from "../../api/json";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
-import { Button, Card, Cli, Empty, Facts, Json, Loaded, RelativeTime, Table } from "../../components";
+import { Card, Cli, Empty, Facts, Json, Loaded, RelativeTime, Table } from "../../components";
 import { cli } from "../../format/shell";
+import { Pager } from "./Pager";
 import { TimerAction, timerKey } from "./TimerAction";
 
 const PAGE_ROWS = 25;
@@ -39,28 +40,6 @@ function Payload({ timer }: { timer: unknown }): ReactNode {
       </summary>
       <Json value={payload ?? null} />
     </details>
-  );
-}
-
-/** Links to the neighbouring pages. The API pages only forward, so the history entry holds the earlier cursors. */
-function Pager({ next }: { next?: string | null }): ReactNode {
-  const [parameters, setParameters] = useSearchParams();
-  const state: unknown = useLocation().state;
-  const earlier = Array.isArray(state) ? state.map(String) : [];
-  const cursor = parameters.get("cursor") ?? "";
-  if (cursor === "" && next == null) {
-    return null;
-  }
-  const go = (to: string, trail: string[]): void => setParameters(to === "" ? {} : { cursor: to }, { state: trail });
-  return (
-    <nav className="app-pager row row-end" aria-label="Pages">
-      <Button small disabled={cursor === ""} onClick={() => go(earlier.at(-1) ?? "", earlier.slice(0, -1))}>
-        {cursor !== "" && earlier.length === 0 ? "First page" : "Previous page"}
-      </Button>
-      <Button small disabled={next == null} onClick={() => go(next ?? "", [...earlier, cursor])}>
-        Next page
-      </Button>
-    </nav>
   );
 }
 

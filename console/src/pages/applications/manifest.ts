@@ -43,6 +43,7 @@ export function plannedManifest(version: Version, internal: Schemas["InternalCom
     tables: manifest.tables?.map((table) => ({ ...table, indexes: indexes.get(table.name) })),
     moves,
     config,
+    endpoints: internal.endpoints?.[manifest.version],
   };
 }
 
@@ -88,6 +89,7 @@ export function normalize(manifest: Manifest): Manifest {
     about: manifest.about || undefined,
     config:
       Object.keys(manifest.config ?? {}).length > 0 ? (sortKeys(manifest.config) as Manifest["config"]) : undefined,
+    endpoints: unlessEmpty([...(manifest.endpoints ?? [])].sort()),
     commands: unlessEmpty(manifest.commands)?.map((command) => ({
       name: command.name,
       versions: command.versions ?? [1],

@@ -3,7 +3,7 @@
  * `reply:transfer/fee: none → 1; rows:accounts/balance ada: 5 → 4; and 2 more`. Values stay text, so numbers are exact.
  */
 
-const ASPECTS = "reply|events|rows|way-back|timers|expiry|failure";
+const ASPECTS = "reply|events|rows|way-back|timers|calls|expiry|failure";
 const SEPARATOR = new RegExp(`; (?=(?:${ASPECTS}):|the condition of |and \\d+ more$)`);
 const LOCATION = new RegExp(`^(${ASPECTS}):([^/ ]+?)(/[^ ]*?)?(?: (.*?))??: (.*)$`, "s");
 const ARROW = " → ";
@@ -27,6 +27,8 @@ function headingOf(aspect: string, name: string, key: string): string {
       return `Row ${key} of ${name}, as written (left) and after a round trip through the old shape (right)`;
     case "timers":
       return `Timer ${key}`;
+    case "calls":
+      return `Call ${key}`;
     case "expiry":
       return `Expiry time of row ${key} of ${name}`;
     default:
