@@ -54,7 +54,8 @@ impl Body {
 
     /// Returns whether the entry is audited. Routine client traffic and module chunks are not.
     fn is_audited(&self) -> bool {
-        !self.is_client_request() && !matches!(self, Body::ModuleChunk(_))
+        let controls_calls = matches!(self, Body::ResolveCalls(_) | Body::PauseCalls(_));
+        controls_calls || !(self.is_client_request() || matches!(self, Body::ModuleChunk(_)))
     }
 }
 
