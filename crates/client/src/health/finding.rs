@@ -126,9 +126,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::BackupLagging | C::BackupRetrying => "see docs/runbooks/failing-backup.md",
         C::BackupGap => "`seachange backup list` shows the entries that can be restored",
         C::TieringFailing => "see the section on failures in docs/guides/tiered-storage.md",
-        C::CallsFailed => {
-            "see the errors with `seachange call list`, then deploy a fix, or run `seachange call retry` or `cancel`"
-        }
+        C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",

@@ -74,9 +74,7 @@ impl Machine {
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
-            calls @ (Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_)) => {
-                self.apply_to_calls(index, calls, world)?
-            }
+            Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_) => self.on_calls(index, body, world)?,
             between @ (Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ImportEvents(_)
@@ -92,9 +90,9 @@ impl Machine {
         })
     }
 
-    fn apply_to_calls(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
+    fn on_calls(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         match body {
-            // The leader does not propose these entries below the level, but the level's behavior must not depend on that.
+            // The leader does not propose these entries below the level, but apply must not depend on that.
             _ if !self.catalog.has(Feature::Calls) => Ok(refused("level_too_low", "calls require cluster level 3")),
             Body::UpdateCalls(updates) => self.update_calls(index, updates, world),
             Body::ResolveCalls(request) => self.resolve_calls(index, &request, world),

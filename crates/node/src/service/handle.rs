@@ -15,11 +15,11 @@ use machine::migration::model::journal::{PageRequest, SourcePage};
 use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
-    ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
-    EventPage, FaultTolerance, Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset,
-    Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
-    Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
+    ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Disks, Entry, EventPage, FaultTolerance,
+    Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset, Overview, PackedRequests,
+    Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request,
+    RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term,
+    TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -782,24 +782,6 @@ impl Disks for Handle {
             self.compare().await;
             scanned
         })
-    }
-}
-
-impl machine::Copies for Handle {
-    fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>> {
-        Box::pin(async move { self.copies.begin(self.group.view().committed).await })
-    }
-
-    fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
-        Box::pin(self.copies.chunk(copy, index, from))
-    }
-
-    fn copy_entries(&self, copy: CopyId, from: Index) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
-        Box::pin(self.copies.entries(copy, from))
-    }
-
-    fn end_copy(&self, copy: CopyId) {
-        self.copies.end(copy);
     }
 }
 

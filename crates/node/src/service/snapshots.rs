@@ -1,9 +1,27 @@
-//! Serves the files of a snapshot to `seachange backup`.
+//! Serves the files of a snapshot to `seachange backup`, and copies of the log to `seachange replay`.
 
-use machine::{Index, ReadError, SnapshotListing};
+use machine::{CopyId, CopyListing, Index, Pending, ReadError, SnapshotListing};
 
 use super::handle::Handle;
 use crate::storage::snapshots::{self, ChunkRequest};
+
+impl machine::Copies for Handle {
+    fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>> {
+        Box::pin(async move { self.copies.begin(self.group.view().committed).await })
+    }
+
+    fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(self.copies.chunk(copy, index, from))
+    }
+
+    fn copy_entries(&self, copy: CopyId, from: Index) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(self.copies.entries(copy, from))
+    }
+
+    fn end_copy(&self, copy: CopyId) {
+        self.copies.end(copy);
+    }
+}
 
 impl Handle {
     pub(super) async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {

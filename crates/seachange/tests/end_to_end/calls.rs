@@ -6,6 +6,7 @@ use client::wire::Verdict;
 use credentials::{Files, Purpose, TlsReloader};
 use environment::Environment;
 use parking_lot::Mutex;
+use seachange::cli::connection::{admin_at, metrics_of};
 use seachange::demo::local_cluster::LocalCluster;
 use seachange::demo::receiver::{self, Request, response};
 use serde_json::{Value, json};
@@ -117,8 +118,10 @@ async fn result_of(line: &CommandLine, key: &str) -> Value {
     wait_for_output(line, &["get", "caller", "results", key], "/document").await["document"].take()
 }
 
-fn finding_codes(line: &CommandLine) -> String {
-    line.run(&["doctor", "--json", "--interval", "0"]).out
+/// Returns the health findings of the node at `address`, as JSON.
+async fn findings(address: &str) -> String {
+    let admin = admin_at(&[address.to_owned()], &environment::real::environment()).unwrap();
+    json!(admin.health().await.unwrap().findings).to_string()
 }
 
 fn files_contain(directory: &std::path::Path, text: &str) -> bool {
@@ -162,7 +165,7 @@ async fn call_is_retried_with_one_key_and_secrets_stay_out_of_the_log() {
     assert!(pending["next_attempt_in_ms"].as_u64() > Some(3_000_000), "{pending}");
     assert_mentions(&line.ok(&["call", "list", "caller"]), &["charge", "503"]);
     wait_for_output(&line, &["call", "list"], "/counts/0/oldest_ms").await;
-    let metrics = seachange::cli::connection::metrics_of(cluster.nodes()[0].http(), &receiver.environment).await;
+    let metrics = metrics_of(cluster.nodes()[0].http(), &receiver.environment).await;
     let oldest = r#"seachange_calls_oldest_seconds{application="caller",endpoint="receiver"}"#;
     assert_mentions(&metrics.unwrap(), &[oldest]);
     line.ok(&["call", "retry", "caller", "charge"]);
@@ -227,7 +230,7 @@ fn caller_version(version: u32, edit: fn(String) -> String) -> tempfile::TempDir
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_calls_are_reported_and_delivered_after_an_upgrade() {
     let receiver = Receiver::start(|_, earlier| Some(response(if earlier == 0 { 404 } else { 200 }, &[], b""))).await;
-    let (_cluster, line) = receiver.cluster(1).await;
+    let (cluster, line) = receiver.cluster(1).await;
     line.install("caller-wat");
     call(&line, "trapped", json!({"then": "trap"}));
     call(&line, "hook", json!({"then": null}));
@@ -239,7 +242,7 @@ async fn failed_calls_are_reported_and_delivered_after_an_upgrade() {
         &line.ok(&["app", "show", "caller"]),
         &["calls to receiver: 0 pending, 2 failed"],
     );
-    assert_mentions(&finding_codes(&line), &["calls_failed"]);
+    assert_mentions(&findings(cluster.nodes()[0].http()).await, &["calls_failed"]);
     line.ok(&["verify"]);
     let export = line.run(&["migrate", "export", "--app", "caller"]);
     assert_mentions(&export.err, &["calls: 2"]);
@@ -336,7 +339,7 @@ async fn restored_cluster_starts_with_calls_paused() {
         wait_for_output(&line, &["call", "list"], "/counts/0/oldest_ms").await["paused"],
         true
     );
-    assert_mentions(&finding_codes(&line), &["calls_delayed"]);
+    assert_mentions(&findings(node.http()).await, &["calls_delayed"]);
     line.ok(&["call", "cancel", "caller", "cancelled"]);
     assert_eq!(result_of(&line, "cancelled").await["gave_up"], "cancelled");
     assert_eq!(receiver.requests.lock().len(), 1);
@@ -359,7 +362,10 @@ async fn application_must_be_listed_by_the_endpoint() {
     line.ok(&["call", "resume", "receiver"]);
     call(&line, "late", json!({"within_ms": 200}));
     assert_eq!(result_of(&line, "late").await["gave_up"], "deadline");
-    assert_mentions(&finding_codes(&line), &["calls_delayed", "does not list caller"]);
+    assert_mentions(
+        &findings(cluster.nodes()[0].http()).await,
+        &["calls_delayed", "does not list caller"],
+    );
     assert_eq!(receiver.requests.lock().len(), 0);
 
     let next = caller_version(2, |same| same);

@@ -46,8 +46,8 @@ impl Body {
             Body::StepLineage(LineageStep::RequestRevert { .. }) => Action::to(Right::Administer),
             Body::ChangeAdmission(_) | Body::ChangeRevocation(_) => Action::to(Right::Administer),
             Body::RequestBackup(_) => Action::to(Right::Backup),
-            Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
-            Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
+            Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
+            Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
@@ -63,7 +63,6 @@ impl Body {
             | Body::ReportBackupConfiguration(_)
             | Body::Tick
             | Body::RaiseLevel(_)
-            | Body::TrimStreams(_)
             | Body::MarkDigest
             | Body::ReportDigest(_)
             | Body::OpenWindow(_)
@@ -81,7 +80,6 @@ impl Body {
             | Body::Recover(_)
             | Body::FillIndex(_)
             | Body::DropIndex(_)
-            | Body::RunTimers(_)
             | Body::FillTable(_)
             | Body::PlanMigration(_)
             | Body::ImportRows(_)
