@@ -63,6 +63,20 @@ fn commands_are_sent_once() {
 }
 
 #[test]
+fn imported_rows_request_no_calls() {
+    let mut pair = with_rows(&["a 1"]);
+    let version = pair.target.machine.catalog().active_version("notes").unwrap();
+    let next = version.manifest.version + 1;
+    let change = pair.target.switch_to_calling(next);
+    pair.target.step(change, Step::Finalize);
+    pair.target.notes.act = Some(crate::apply::tests::calls::CHARGE);
+    pair.tables[0].command = "put".into();
+    pair.migrate(false);
+    assert_eq!(pair.target.machine.calls().next_sequence, 1);
+    assert_eq!(pair.target.call_counts(), (0, 0));
+}
+
+#[test]
 fn rows_of_commands_are_target_only() {
     let mut pair = with_rows(&["a 1"]);
     pair.tables.push(table("colors", "colors"));
