@@ -197,13 +197,16 @@ pub struct Control {
     /// Whether the calls to all endpoints are paused.
     pub is_paused: bool,
     pub paused_endpoints: BTreeSet<String>,
+    /// Whether a forced takeover is activating its state, which takes several entries.
+    pub is_takeover_forced: bool,
 }
 
 record!(Control {
     is_used,
     epoch,
     is_paused,
-    paused_endpoints
+    paused_endpoints,
+    is_takeover_forced
 });
 
 impl Control {
@@ -213,7 +216,8 @@ impl Control {
         self.is_paused || self.paused_endpoints.contains(endpoint)
     }
 
-    /// Pauses all calls after a restore, a recovery or a reopening. The history that was lost may have sent them.
+    /// Pauses all calls after a restore, a recovery, a reopening or a forced takeover. The history that was lost may
+    /// have sent them.
     pub(crate) fn continue_from_outdated_state(&mut self) {
         if self.is_used {
             self.epoch += 1;

@@ -197,6 +197,13 @@ impl Machine {
             // This cannot fail, because the consumer was just listed.
             let _ = self.consumers.remove(stream, name);
         }
+        // The source's pauses replace these.
+        let calls = &self.catalog.cluster.calls;
+        if calls.is_paused || !calls.paused_endpoints.is_empty() {
+            let calls = &mut self.catalog_mut().cluster.calls;
+            calls.is_paused = false;
+            calls.paused_endpoints.clear();
+        }
         let max = limits::PURGE_ROWS_MAX;
         Ok(self.forget_timers(max, world)? < max && self.delete_calls(None, max, world)? < max)
     }

@@ -264,6 +264,9 @@ impl Machine {
         index: Index,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
+        if forced && self.catalog.has(Feature::Calls) {
+            self.catalog_mut().cluster.calls.is_takeover_forced = true;
+        }
         let cleared = takeover.cleared || !takeover.is_reverse() || self.delete_outdated_state(world)?;
         let is_news = !takeover.decided || cleared != takeover.cleared;
         if is_news && let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
@@ -279,6 +282,10 @@ impl Machine {
         let at = (index, self.position.time);
         let cluster = takeover.plan.cluster;
         let catalog = self.catalog_mut();
+        // The source may have resumed serving, and sent calls, after their transfer.
+        if std::mem::take(&mut catalog.cluster.calls.is_takeover_forced) {
+            catalog.cluster.calls.continue_from_outdated_state();
+        }
         let own = catalog.cluster.id;
         let service = &mut catalog.cluster.service;
         service.predecessors.extend(takeover.predecessors.iter().copied());

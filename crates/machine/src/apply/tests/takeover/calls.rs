@@ -56,8 +56,25 @@ fn calls_move_with_their_ids_and_return() {
     assert_eq!(green.update_call(&call, step.clone()).len(), 1);
     let late = Body::UpdateCalls(vec![Update { call, step }]);
     assert_eq!(done(blue.control(late)), Err("not_serving"));
+    green.pause_calls(None, false);
     take_over(&mut blue, &mut green);
     assert_eq!((blue.stored_call("a"), blue.call_counts()), (None, (4, 0)));
+    assert!(!blue.machine.catalog().cluster.calls.pauses("mail"));
+}
+
+#[test]
+fn forced_takeover_pauses_calls() {
+    let (mut blue, mut green) = calling_clusters(LEVEL_MAX);
+    blue.act_once(ONCE);
+    let change = green.takes_over(blue.machine.catalog().cluster.id);
+    let fence = blue.fence(change);
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.carry_from(&blue, change).unwrap();
+    let forced = TakeoverStep::Open { fence, forced: true };
+    green.takeover_step(change, forced).unwrap();
+    green.opens(change, fence);
+    let control = &green.machine.catalog().cluster.calls;
+    assert!(control.pauses("bank") && !green.stored_call("once").unwrap().is_unsent(control));
 }
 
 #[test]
