@@ -4,7 +4,9 @@ use super::{CallFailure, CallResult, Request, Step, StoredCall, Update, load};
 use crate::command::internal::Origin;
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
-use crate::{Catalog, Cause, Decision, Failure, Index, Outcome, Reply, Stop, limits, refused, truncate_middle};
+use crate::{
+    Catalog, Cause, Decision, Failure, FailureCode, Index, Outcome, Reply, Stop, limits, refused, truncate_middle,
+};
 
 impl Catalog {
     /// Returns the index of the application's last version switch or revert.
@@ -31,7 +33,8 @@ impl Machine {
         (applications.into_iter()).try_for_each(|application| self.require_code_of(application, world))
     }
 
-    /// Applies the progress that the leader reports.
+    /// Applies the progress that the leader reports. After a `then` command has exhausted its fuel, the application's
+    /// remaining results are ignored, and the leader proposes them again.
     pub(crate) fn update_calls(
         &mut self,
         index: Index,
@@ -41,6 +44,14 @@ impl Machine {
         if updates.len() > limits::CALLS_OF_ENTRY_MAX {
             let reason = format!("an entry can update at most {} calls", limits::CALLS_OF_ENTRY_MAX);
             return Ok(refused("malformed", reason));
+        }
+        // The leader sends the requests if the entry is accepted, so a call must not begin twice or after it has ended.
+        for Update { call: named, .. } in updates.iter().filter(|update| matches!(update.step, Step::Begin)) {
+            let stored = load(&*world.txn, &named.application, &named.key)?;
+            let pending = stored.filter(|call| call.id == named.id && call.failure.is_none());
+            if !pending.is_some_and(|call| call.is_unsent(&self.catalog.cluster.calls)) {
+                return Ok(refused("step_refused", "a call has already begun or ended"));
+            }
         }
         self.trail.clear();
         for (position, Update { call: named, step }) in updates.into_iter().enumerate() {
@@ -55,6 +66,7 @@ impl Machine {
                     begun.unsent_in = None;
                     self.replace_call(key, Some(&call), Some(begun), world)?;
                 }
+                _ if self.has_exhausted_fuel(&named.application) => {}
                 (Step::End { result }, None) => self.deliver((index, position), &named.key, call, result, world)?,
                 (Step::Redeliver, Some(failure)) if call.awaits_redelivery(&self.catalog) => {
                     let result = failure.result.clone();
@@ -65,6 +77,15 @@ impl Machine {
         }
         self.end_commands(world);
         Ok(Decision::Done { index })
+    }
+
+    /// Returns whether a command of the application has exhausted its fuel in this entry. That can take a second, so an
+    /// entry does not run another one.
+    fn has_exhausted_fuel(&self, application: &str) -> bool {
+        self.commands_run.iter().any(|(request, outcome)| {
+            matches!(outcome, Outcome::Failed(failure) if failure.code() == FailureCode::FuelExhausted)
+                && request.application == application
+        })
     }
 
     /// Deletes a call and runs its `then` command. Stores the call as failed if the result is not accepted.
@@ -110,6 +131,9 @@ impl Machine {
         if let Some(change) = self.importing_change(application) {
             let application = application.clone();
             return Ok(Some(Outcome::Failed(Cause::Arriving { application, change }.into())));
+        }
+        if self.has_exhausted_fuel(application) {
+            return Ok(Some(Outcome::Failed(Cause::OutOfFuel.into())));
         }
         // The document was validated when the call was requested.
         let context = Request::parse(&call.document).map_or("null".into(), |request| request.context);

@@ -1,13 +1,16 @@
 //! Proposes the progress of calls, with as many calls in one entry as are waiting.
 
+use std::sync::Arc;
+
 use environment::channel::{OwnedSemaphorePermit, mpsc, oneshot};
-use machine::calls::{CallRef, Step, Update};
+use machine::calls::{self, CallRef, Step, Update};
 use machine::limits::{CALLS_OF_ENTRY_MAX, ENTRY_BYTES_MAX};
-use machine::{Body, Commands, Decision};
+use machine::{Body, Commands, Decision, StateRead};
 use tracing::debug;
 
 use crate::background::StateWatch;
 use crate::limits::EXECUTOR_INTERVAL;
+use crate::pipeline::reads::Readers;
 
 /// The size of the responses at which an entry is full. With one more response of the maximum size, it still fits.
 const BATCH_BYTES: usize = ENTRY_BYTES_MAX / 2;
@@ -28,12 +31,13 @@ pub(super) async fn propose(commands: &dyn Commands, updates: Vec<Update>) -> bo
     is_done
 }
 
-/// Commits results in order. Each entry is proposed until it is applied, which is safe because apply ignores a second
-/// result.
+/// Commits results. Each entry is proposed until it is applied, which is safe because apply ignores a second result.
+/// Results that an entry had no time for return to the end of the queue through `requeue`.
 pub(super) async fn commit_results(
     watch: &StateWatch,
+    readers: &Readers,
     commands: &dyn Commands,
-    mut queue: mpsc::UnboundedReceiver<Ended>,
+    (requeue, mut queue): (mpsc::UnboundedSender<Ended>, mpsc::UnboundedReceiver<Ended>),
 ) {
     while let Some(first) = queue.recv().await {
         let (mut updates, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -52,7 +56,26 @@ pub(super) async fn commit_results(
                 return;
             }
         }
+        let pending = are_pending(readers, &updates).await;
+        let ended = updates.into_iter().zip(permits).zip(pending);
+        for (ended, _) in ended.filter(|(_, is_pending)| *is_pending) {
+            requeue.send(ended).ok();
+        }
     }
+}
+
+/// Returns for each update whether its call may still be pending.
+async fn are_pending(readers: &Readers, updates: &[Update]) -> Vec<bool> {
+    let named: Arc<[CallRef]> = updates.iter().map(|update| update.call.clone()).collect();
+    let read = move |state: &dyn StateRead| {
+        let is_pending = |named: &CallRef| {
+            let stored = calls::load(state, &named.application, &named.key);
+            stored.map(|call| call.is_some_and(|call| call.id == named.id && call.failure.is_none()))
+        };
+        named.iter().map(is_pending).collect::<Result<Vec<_>, _>>()
+    };
+    let pending = readers.inspect(read).await;
+    pending.unwrap_or_else(|_| vec![true; updates.len()])
 }
 
 /// Records that calls are about to be sent. An entry is proposed only once: if it had to wait, another cluster could

@@ -30,9 +30,10 @@ pub(super) async fn run(mut watch: StateWatch, readers: &Readers, commands: &dyn
     }
 }
 
-/// Returns whether every failed call of the application has been examined.
+/// Returns whether no failed call of the application awaited redelivery. An entry may ignore some of its results, so only
+/// a further pass can tell that all have been delivered.
 async fn redeliver(catalog: &Catalog, application: &str, readers: &Readers, commands: &dyn Commands) -> bool {
-    let mut start = Bytes::new();
+    let (mut start, mut is_done) = (Bytes::new(), true);
     loop {
         let request = ListRequest {
             application: application.to_owned(),
@@ -49,12 +50,13 @@ async fn redeliver(catalog: &Catalog, application: &str, readers: &Readers, comm
             step: Step::Redeliver,
         };
         let updates: Vec<Update> = awaiting.map(|(key, call)| update(call.reference(key))).collect();
+        is_done &= updates.is_empty();
         if !updates.is_empty() && !propose(commands, updates).await {
             return false;
         }
         match page.calls.last().filter(|_| page.more) {
             Some((key, _)) => start = format!("{key}\0").into(),
-            None => return true,
+            None => return is_done,
         }
     }
 }

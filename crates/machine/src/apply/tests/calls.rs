@@ -321,6 +321,40 @@ fn begun_call_never_becomes_unsent() {
 }
 
 #[test]
+fn call_begins_only_once() {
+    let mut run = Run::calling();
+    let begin = |call: &CallRef| {
+        let (call, step) = (call.clone(), calls::Step::Begin);
+        Body::UpdateCalls(vec![Update { call, step }])
+    };
+    run.act_once(ONCE);
+    let first = run.call_ref("once");
+    assert_eq!(code_of(run.control(begin(&first))), "done");
+    assert_eq!(code_of(run.control(begin(&first))), "step_refused");
+    run.act_once(ONCE);
+    let cancelled = run.call_ref("once");
+    run.resolve_call(calls::Action::Cancel, "once");
+    assert_eq!(code_of(run.control(begin(&cancelled))), "step_refused");
+}
+
+#[test]
+fn exhausted_fuel_postpones_the_remaining_results() {
+    let mut run = Run::calling();
+    run.act_once(CHARGE);
+    run.act_once(|context| context.put(CALLS, b"b", br#"{"endpoint":"bank","then":"done"}"#));
+    let updates = ["a", "b"].map(|key| Update {
+        call: run.call_ref(key),
+        step: response(200, b""),
+    });
+    run.notes.act = Some(|_| Err(Misuse::Failed(Cause::OutOfFuel.into())));
+    run.control(Body::UpdateCalls(updates.to_vec()));
+    assert_eq!((run.delivered().len(), run.call_counts()), (1, (1, 1)));
+    run.notes.act = None;
+    run.control(Body::UpdateCalls(updates.to_vec()));
+    assert_eq!((run.delivered().len(), run.call_counts()), (1, (0, 1)));
+}
+
+#[test]
 fn restore_and_recovery_pause_calls() {
     let mut run = Run::calling();
     run.act_once(ONCE);
