@@ -97,7 +97,9 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
     let secrets = secrets
         .iter()
         .flat_map(|all| all.iter().map(|(name, value)| (name, value)));
-    for (name, value) in call.headers.iter().chain(secrets) {
+    let is_secret = |name: &str| secrets.clone().any(|(secret, _)| is_same_header(name, secret));
+    let own = call.headers.iter().filter(|(name, _)| !is_secret(name));
+    for (name, value) in own.chain(secrets.clone()) {
         let mut value = HeaderValue::try_from(value)?;
         value.set_sensitive(true);
         headers.insert(HeaderName::try_from(name)?, value);
@@ -108,6 +110,11 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
         headers.insert(header::CONTENT_LENGTH, call.body.len().into());
     }
     Ok(request)
+}
+
+/// Compares header names as CGI-style servers do, for which an underscore is the same as a hyphen.
+fn is_same_header(one: &str, other: &str) -> bool {
+    one.replace('_', "-").eq_ignore_ascii_case(&other.replace('_', "-"))
 }
 
 async fn receive(response: hyper::Response<hyper::body::Incoming>, request: &Request) -> Result<Received, Error> {
@@ -150,6 +157,12 @@ fn selected_headers(headers: &HeaderMap, request: &Request) -> BTreeMap<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn underscore_cannot_shadow_a_secret_header() {
+        assert!(is_same_header("x_account", "X-Account"));
+        assert!(!is_same_header("x_accounts", "X-Account"));
+    }
 
     #[test]
     fn retry_after_accepts_seconds_and_dates() {

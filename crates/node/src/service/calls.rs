@@ -61,8 +61,13 @@ impl Handle {
     }
 
     pub(super) fn call_metrics(&self, page: &mut Page) {
-        let CallOverview { state, oldest } = self.overview_of_calls();
-        let counts = state.by_endpoint();
+        let CallOverview { state, mut oldest } = self.overview_of_calls();
+        let mut counts = state.by_endpoint();
+        // After a handover, the remaining rows are outdated copies that cannot be cancelled.
+        if self.applied_state.catalog().cluster.service.successor().is_some() {
+            counts.clear();
+            oldest.clear();
+        }
         let labels = |application, endpoint| [("application", application), ("endpoint", endpoint)];
         let mut gauge = page.gauge("seachange_calls_pending", "Calls that have no result yet.");
         for (&(application, endpoint), counts) in &counts {
