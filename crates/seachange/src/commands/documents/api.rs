@@ -39,6 +39,15 @@ pub(super) struct Listed {
     pub value: Option<DocumentValue>,
 }
 
+impl Listed {
+    /// Removes the expiry time if the rule `expire_after_ms` yields it.
+    pub fn omit_expiry_by_rule(&mut self, expire_after_ms: Option<u64>) {
+        if self.expires_at_ms == expire_after_ms.map(|after| self.changed_ms.saturating_add(after)) {
+            self.expires_at_ms = None;
+        }
+    }
+}
+
 /// One page of a list or of a count.
 #[derive(Deserialize)]
 pub(super) struct Page {

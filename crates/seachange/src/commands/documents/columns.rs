@@ -131,7 +131,7 @@ impl Layout {
                 continue;
             };
             let text = string(value).filter(|_| self.columns[position].1 != ColumnType::Json);
-            cells[position] = text.unwrap_or_else(|| value.get().to_owned());
+            cells[position] = text.unwrap_or_else(|| json_cell(value.get()));
         }
         cells
     }
@@ -141,8 +141,42 @@ fn string(value: &RawValue) -> Option<String> {
     serde_json::from_str(value.get()).ok()
 }
 
+/// Returns JSON text in a form that is harmless in a spreadsheet. A semicolon can only occur within a string.
+fn json_cell(json: &str) -> String {
+    if has_inner_formula(json) {
+        json.replace(';', "\\u003b")
+    } else {
+        json.to_owned()
+    }
+}
+
+/// Returns whether a spreadsheet that splits at semicolons would find a formula within a cell. Such a spreadsheet does not
+/// recognize the cell's quotation marks, so it also splits at line breaks.
+fn has_inner_formula(text: &str) -> bool {
+    let mut parts = text.split([';', '\n']).skip(1);
+    parts.any(|part| part.trim_start_matches([' ', '"']).starts_with(FORMULA_STARTS))
+}
+
 /// Returns whether text survives a cell unchanged, and is harmless in a spreadsheet and on a terminal.
 fn is_plain(text: &str) -> bool {
     let is_special = |character: char| (character.is_control() && character != '\n') || character == '\u{feff}';
-    !text.is_empty() && text.trim() == text && !text.starts_with(FORMULA_STARTS) && !text.contains(is_special)
+    let has_formula = text.starts_with(FORMULA_STARTS) || has_inner_formula(text);
+    !text.is_empty() && text.trim() == text && !has_formula && !text.contains(is_special)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::record::members;
+    use super::*;
+
+    #[test]
+    fn formulas_after_separators_are_escaped() {
+        let record = members(r#"{"_id":"1","a":"a;=1","b":["; @b"],"c":"c\n=1","d":"d;e"}"#).unwrap();
+        let mut columns = Columns::new(None);
+        columns.observe(&record);
+        assert_eq!(
+            columns.finish().row(&record),
+            ["1", r#""a\u003b=1""#, r#"["\u003b @b"]"#, r#""c\n=1""#, "d;e"]
+        );
+    }
 }

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 use std::path::PathBuf;
 
 use anyhow::Context;
+use client::wire::CollectionRules;
 use environment::Environment;
 use serde_json::json;
 
@@ -31,8 +32,8 @@ pub enum Format {
 Example:
   seachange collection export books --output books.csv
 
-`seachange collection import` restores the ids, documents and expiry times. Rules, earlier versions and files are not
-exported. A large collection is read in pages, and each page may reflect a different log index.")]
+`seachange collection import` restores the ids, documents and explicit expiry times. Rules, earlier versions and files
+are not exported. A large collection is read in pages, and each page may reflect a different log index.")]
 pub struct Arguments {
     #[command(flatten)]
     pub search: Search,
@@ -71,10 +72,7 @@ impl Arguments {
             }
             return Ok(());
         };
-        let written = File::create(path).and_then(|file| {
-            spool.write_to(&file)?;
-            durable_file::sync(&file, path)
-        });
+        let written = durable_file::replace(path, |file| spool.write_to(file));
         written.with_context(|| format!("cannot write {}", path.display()))?;
         let summary = json!({"documents": documents, "skipped_files": skipped_files});
         self.search.cluster.print(&summary, text)
@@ -89,8 +87,12 @@ impl Arguments {
         }
         let mut records = BufWriter::new(tempfile::tempfile().context("cannot create a temporary file")?);
         let (mut documents, mut skipped_files) = (0, 0);
+        let mut rules: Option<CollectionRules> = None;
         while let Some(page) = pages.next(Some(PAGE_DOCUMENTS)).await? {
-            for listed in page.documents {
+            if rules.is_none() && page.documents.iter().any(|listed| listed.expires_at_ms.is_some()) {
+                rules = Some(pages.collection.describe().await?.rules);
+            }
+            for mut listed in page.documents {
                 if listed.value.is_some() && !self.skip_files {
                     let what = format!("nothing was exported, because document {:?} is a file", listed.id);
                     let remedy = "Add --skip-files, or use `seachange migrate export`, which includes files.";
@@ -99,6 +101,8 @@ impl Arguments {
                     skipped_files += 1;
                     continue;
                 }
+                // An import makes every expiry time explicit, after which neither writes nor the rule would change it.
+                listed.omit_expiry_by_rule(rules.as_ref().and_then(|rules| rules.expire_after_ms));
                 let line = record::encode(&listed, |fields| columns.as_ref().is_none_or(|it| it.can_hold(fields)));
                 if let Some(columns) = &mut columns {
                     columns.observe(&record::members(&line).unwrap_or_default());

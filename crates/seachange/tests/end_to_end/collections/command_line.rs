@@ -97,6 +97,28 @@ async fn exports_are_imported_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn export_omits_expiry_by_rule() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.ok(&["collection", "rules", "logs", r#"{"expire_after_ms":3600000}"#]);
+    line.ok(&["collection", "put", "logs", "a", "{}"]);
+    line.ok(&[
+        "collection",
+        "put",
+        "logs",
+        "b",
+        "{}",
+        "--expires-at-ms",
+        "4102444800000",
+    ]);
+    let exported = line.ok(&["collection", "export", "logs"]);
+    assert_eq!(
+        exported.lines().collect::<Vec<_>>(),
+        [r#"{"_id":"a"}"#, r#"{"_id":"b","_expires_at_ms":4102444800000}"#]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn import_isolates_rejected_rows() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
