@@ -103,6 +103,25 @@ fn elements_are_indexed_when_the_level_rises() {
 }
 
 #[test]
+fn rescan_reports_too_many_elements() {
+    let mut run = with_index(Level(2), tags());
+    put_numbers(&mut run, "a", INDEXED_ELEMENTS_MAX + 1);
+    enable(&mut run, Feature::ElementIndexes);
+    while run.fill(2) {}
+    let failures = |run: &Run| {
+        let (_, stored) = run.stored_indexes().remove(0);
+        (stored.failed, stored.samples.len())
+    };
+    assert_eq!(failures(&run), (1, 1));
+    assert_eq!(run.scanned("tags", ""), [""; 0]);
+    assert_eq!(put_numbers(&mut run, "a", INDEXED_ELEMENTS_MAX + 2), "applied ");
+    assert_eq!(failures(&run), (1, 1));
+    put_numbers(&mut run, "a", 1);
+    assert_eq!(failures(&run), (0, 0));
+    assert_eq!(run.scanned("tags", ""), ["a"]);
+}
+
+#[test]
 fn unsupported_wildcards_are_refused_if_new() {
     let mut parallel = tags();
     parallel.fields.push("/other/*".into());

@@ -141,7 +141,7 @@ impl<'a> CommandContext<'a> {
         let before = self.row(id, &listing_key)?.map(|row| Listing(row.document));
         let (now, reason) = match row {
             Some(row) => {
-                let (listing, reason) = self.listing(index, key, row)?;
+                let (listing, reason) = self.listing(id, index, key, row)?;
                 (Some(listing), reason)
             }
             None => (None, None),
@@ -256,7 +256,13 @@ impl<'a> CommandContext<'a> {
 
     /// Returns a row's index entry. If the row cannot be indexed and the index is not enforced yet, returns a failure
     /// marker and the reason instead of an error.
-    fn listing(&mut self, index: &StoredIndex, key: &[u8], row: &Row) -> Result<(Listing, Option<String>), Misuse> {
+    fn listing(
+        &mut self,
+        id: TableId,
+        index: &StoredIndex,
+        key: &[u8],
+        row: &Row,
+    ) -> Result<(Listing, Option<String>), Misuse> {
         let listing = if row.shape == index.shape {
             self.listing_of(index, &row.document)
         } else {
@@ -269,8 +275,21 @@ impl<'a> CommandContext<'a> {
         };
         match listing {
             Some(listing) => Ok((listing, None)),
-            None => self.unlisted(index, Misuse::Failed(Oversize::Elements.failure())),
+            None => self.oversized(id, index, key),
         }
+    }
+
+    /// Handles a row with too many elements. An enforced index can contain such a row from before the level rose. The
+    /// rescan records it as failed, and from then on commands can write it although it exceeds the limit.
+    #[cold]
+    fn oversized(&self, id: TableId, index: &StoredIndex, key: &[u8]) -> Result<(Listing, Option<String>), Misuse> {
+        let failure = Oversize::Elements.failure();
+        let is_backfill = self.effects.writes.get(index.rows_of, key).is_none();
+        let before = self.row(id, &Listing::key(key))?.map(|row| Listing(row.document));
+        if is_backfill || before.is_some_and(|before| before.is_unconvertible()) {
+            return Ok((Listing::unconvertible(), Some(failure.to_string())));
+        }
+        self.unlisted(index, Misuse::Failed(failure))
     }
 
     /// Returns the listing of a document that is in the index's shape, or `None` if it has too many elements.
