@@ -170,8 +170,10 @@ impl Parser {
     fn field(&mut self, pointer: String, argument: &RawValue) -> Result<Condition, String> {
         let operators = members::of(argument).filter(|members| members.iter().any(|(name, _)| name.starts_with('$')));
         let (mut conditions, mut tests) = (Vec::new(), Vec::new());
+        // Each wildcard can scan the whole document.
+        let scans = pointer.split('/').filter(|token| *token == "*").count().max(1);
         for (operator, argument) in operators.unwrap_or_else(|| vec![("$eq".to_owned(), argument)]) {
-            self.count()?;
+            (0..scans).try_for_each(|_| self.count())?;
             match (operator.as_str(), argument.get()) {
                 ("$exists", "true") => conditions.push(Condition::Exists(pointer.clone())),
                 ("$exists", "false") => conditions.push(Condition::Exists(pointer.clone()).negated()),
@@ -242,5 +244,12 @@ mod tests {
         ] {
             assert!(Filter::parse(filter.as_bytes()).is_err(), "{filter}");
         }
+    }
+
+    #[test]
+    fn each_wildcard_counts_as_condition() {
+        let parse = |wildcards: usize| Filter::parse(format!(r#"{{"a{}":1}}"#, "/*".repeat(wildcards)).as_bytes());
+        assert!(parse(FILTER_CONDITIONS_MAX).is_ok());
+        assert!(parse(FILTER_CONDITIONS_MAX + 1).is_err());
     }
 }

@@ -97,6 +97,33 @@ impl<'d> Items<'d> {
         let end = if self.named { b'}' } else { b']' };
         self.left.first() == Some(&end)
     }
+
+    /// Returns the first member with this name. Unlike `find`, this does not scan the member's value.
+    pub(crate) fn into_member(mut self, name: &str) -> Option<Item<'d>> {
+        while !self.peek()?.is_named(name) {
+            self.next()?;
+        }
+        self.peek()
+    }
+
+    /// Returns the element at this position. Unlike `nth`, this does not scan the element.
+    pub(crate) fn into_element(mut self, position: usize) -> Option<Item<'d>> {
+        for _ in 0..position {
+            self.next()?;
+        }
+        self.peek()
+    }
+
+    fn peek(&self) -> Option<Item<'d>> {
+        let (name, value) = if self.named {
+            let (name, rest) = self.left.split_at(length(self.left));
+            (name, skip_whitespace(skip_whitespace(rest).strip_prefix(b":")?))
+        } else {
+            (&self.left[..0], self.left)
+        };
+        // The first byte determines whether the value is empty.
+        (length(value.get(..1)?) > 0).then_some(Item { name, value })
+    }
 }
 
 impl<'d> Iterator for Items<'d> {

@@ -22,7 +22,8 @@ impl<'d> FieldValue<'d> {
         FieldValue(text.trim_ascii_start())
     }
 
-    /// Returns the values at a JSON pointer, in which `*` selects every element of an array.
+    /// Returns the values at a JSON pointer, in which `*` selects every element of an array. The cost is one
+    /// scan of the document, and one more for each `*`.
     #[must_use]
     pub fn select(self, pointer: &str) -> Vec<FieldValue<'d>> {
         let mut selected = vec![self];
@@ -30,14 +31,14 @@ impl<'d> FieldValue<'d> {
             let name = json::unescaped(token);
             let mut children = Vec::new();
             for FieldValue(parent) in selected {
-                let mut items = Items::of(parent);
+                let items = Items::of(parent);
                 let child = match parent.first() {
-                    Some(b'{') => items.find(|member| member.is_named(&name)),
+                    Some(b'{') => items.into_member(&name),
                     Some(b'[') if token == WILDCARD => {
                         children.extend(items.map(|item| FieldValue(item.value)));
                         continue;
                     }
-                    Some(b'[') => token.parse().ok().and_then(|position| items.nth(position)),
+                    Some(b'[') => token.parse().ok().and_then(|position| items.into_element(position)),
                     Some(_) | None => None,
                 };
                 children.extend(child.map(|item| FieldValue(item.value)));
@@ -92,6 +93,22 @@ mod tests {
             let selected = FieldValue::new(document).select(pointer);
             let texts = selected.iter().map(|value| String::from_utf8_lossy(value.text()));
             assert_eq!(texts.collect::<Vec<_>>(), expected, "{pointer}");
+        }
+    }
+
+    #[test]
+    fn selection_agrees_with_plain_indexes() {
+        for document in [
+            r#"{ "b":0, "a" : [ [1] , {"b":"x"} ], "a":2}"#,
+            r#"{"a":[]}"#,
+            r#"{"a":}"#,
+            r#"{"a":["#,
+        ] {
+            for pointer in ["/a", "/a/0", "/a/00/+0", "/a/1/b", "/a/2", "/a/-", "/b/0", "/c"] {
+                let selected = FieldValue::new(document.as_bytes()).select(pointer);
+                let found = json::find(document.as_bytes(), pointer);
+                assert_eq!(selected.first().map(|value| value.0), found, "{document} {pointer}");
+            }
         }
     }
 }
