@@ -137,8 +137,8 @@ impl<'a> Target<'a> {
             return Ok(());
         };
         match self.root.descend(parents).and_then(Node::expand) {
-            Some(Node::Object(members)) => match members.iter_mut().rfind(|(name, _)| name == last) {
-                Some((_, member)) => *member = value,
+            Some(Node::Object(members)) => match only_member(members, last) {
+                Some(member) => *member = value,
                 None => members.push((last.clone(), value)),
             },
             Some(Node::Array(items)) => {
@@ -226,10 +226,7 @@ impl<'a> Node<'a> {
 
     fn descend(&mut self, tokens: &[String]) -> Option<&mut Node<'a>> {
         tokens.iter().try_fold(self, |node, token| match node.expand()? {
-            Node::Object(members) => members
-                .iter_mut()
-                .rfind(|(name, _)| name == token)
-                .map(|(_, member)| member),
+            Node::Object(members) => only_member(members, token),
             Node::Array(items) => items.get_mut(pointer::index(token)?),
             Node::Text(_) => None,
         })
@@ -266,6 +263,14 @@ impl<'a> Node<'a> {
             }
         }
     }
+}
+
+/// Returns the last member with this name, and removes the others. Most JSON parsers read the last one, but filters and
+/// indexes read the first.
+fn only_member<'m, 'a>(members: &'m mut Vec<(String, Node<'a>)>, name: &str) -> Option<&'m mut Node<'a>> {
+    let last = members.iter().rposition(|member| member.0 == name)?;
+    let removed = members.extract_if(..last, |member| member.0 == name).count();
+    members.get_mut(last - removed).map(|(_, member)| member)
 }
 
 /// Reads the members of an object, in their order.
@@ -358,5 +363,16 @@ mod tests {
             [add(DEPTH_MAX - 1), add(DEPTH_MAX)],
             [nested(DEPTH_MAX), "invalid_document".to_owned()]
         );
+    }
+
+    #[test]
+    fn patched_keys_lose_their_duplicates() {
+        for (operation, expected) in [
+            (r#"{"op":"replace","path":"/a","value":3}"#, r#"{"b":0,"a":3}"#),
+            (r#"{"op":"add","path":"/a","value":3}"#, r#"{"b":0,"a":3}"#),
+            (r#"{"op":"add","path":"/a/-","value":3}"#, r#"{"b":0,"a":[2,3]}"#),
+        ] {
+            assert_eq!(apply(r#"{"a":[1],"b":0,"a":[2]}"#, operation), expected, "{operation}");
+        }
     }
 }
