@@ -2,12 +2,13 @@
 
 use std::cmp::Ordering;
 
+use super::rounded;
 use super::violation::{Checked, require, violated};
 use crate::json::{Decimal, Json};
 
 /// Checks `keyword` if it is an assertion that applies to the value's type.
 #[inline(never)]
-pub fn check<'s>(keyword: &'s str, argument: &'s Json<'s>, value: &Json<'_>) -> Checked<'s> {
+pub fn check<'s>(keyword: &'s str, argument: &'s Json<'s>, value: &Json<'_>, may_be_rounded: bool) -> Checked<'s> {
     let bounded = |is_met: fn(Ordering) -> bool| {
         let numbers = value.as_number().zip(argument.as_number());
         numbers.is_none_or(|(number, bound)| is_met(number.compare(&bound)))
@@ -33,6 +34,7 @@ pub fn check<'s>(keyword: &'s str, argument: &'s Json<'s>, value: &Json<'_>) -> 
         ("required", Json::Object(_)) => return check_required(argument, value),
         _ => true,
     };
+    let is_valid = is_valid || (may_be_rounded && rounded::satisfies(keyword, argument, value));
     require(is_valid, keyword, argument)
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use sdk::Refusal;
 
 use super::keywords::{self, Form, Place};
-use super::pattern;
 use super::resources::{Resources, Target};
+use super::{cycles, pattern};
 use crate::json::{Json, pointer, quoted};
 
 const TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
@@ -35,6 +35,14 @@ pub fn check(schema: &Json<'_>) -> Result<Vec<String>, Refusal> {
                 Refusal::coded("invalid_schema", format!("the schema is invalid{at}: {why}"))
             })?;
         }
+    }
+    if let Some(reference) = cycles::find(&checker.resources) {
+        let why = format!(
+            "the schema is invalid: the reference {} is part of a cycle that never descends into the document: \
+             remove it, or move it under a keyword such as properties or items",
+            quoted(reference)
+        );
+        return Err(Refusal::coded("invalid_schema", why));
     }
     Ok(checker.findings.into_warnings())
 }

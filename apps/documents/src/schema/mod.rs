@@ -7,9 +7,11 @@
 mod applicators;
 mod assertions;
 mod check;
+mod cycles;
 mod keywords;
 mod pattern;
 mod resources;
+mod rounded;
 mod uri;
 mod validator;
 mod violation;

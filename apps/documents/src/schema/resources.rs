@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use super::keywords::{self, Form};
-use super::uri;
+use super::{cycles, uri};
 use crate::json::{Json, pointer};
 
 /// The base URI of a schema without an `$id`.
@@ -38,6 +38,8 @@ pub struct Resources<'s> {
     /// The number of resources that are not metaschemas.
     own: usize,
     needs_metaschemas: bool,
+    /// Whether every pointer starts at the root, as in release 0.2.0.
+    ignores_ids: bool,
 }
 
 impl<'s> Resources<'s> {
@@ -46,6 +48,7 @@ impl<'s> Resources<'s> {
             all: Vec::new(),
             own: 0,
             needs_metaschemas: false,
+            ignores_ids: false,
         };
         resources.collect(root, None);
         resources.own = resources.all.len();
@@ -56,6 +59,14 @@ impl<'s> Resources<'s> {
                 resources.collect(metaschema, None);
             }
         }
+        resources
+    }
+
+    /// Like [`Resources::of`], but ignores the nested `$id`s of a schema that has a cycle. A new schema cannot have one, so
+    /// release 0.2.0 has stored this schema, and its author relied on the way in which that release resolved pointers.
+    pub fn of_stored(root: &'s Json<'s>) -> Resources<'s> {
+        let mut resources = Resources::of(root);
+        resources.ignores_ids = resources.own > 1 && cycles::find(&resources).is_some();
         resources
     }
 
@@ -131,6 +142,7 @@ impl<'s> Resources<'s> {
             let resource = self.all.iter().position(|resource| resource.uri == uri)?;
             return self.find(resource, &uri::decode(fragment)?);
         }
+        let from = if self.ignores_ids { 0 } else { from };
         let standard = uri::decode(fragment).and_then(|fragment| self.find(from, &fragment));
         // Release 0.2.0 resolved every pointer against the root, and did not decode it.
         standard.or_else(|| self.follow(0, fragment))

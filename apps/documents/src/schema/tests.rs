@@ -88,8 +88,7 @@ fn references_resolve_within_the_schema() {
         r##"{"$ref":"#/$defs/a%20b","$defs":{"a b":{"const":1}}} | 1 | 2 | the document must be 1
         {"$id":"https://a.invalid/x/","$ref":"../y#z","$defs":{"a":{"$id":"/y","$defs":{"b":{"$anchor":"z","const":1}}}}} | 1 | 2 | the document must be 1
         {"$ref":"list","$defs":{"a":{"$dynamicAnchor":"item","const":1},"b":{"$id":"list","$dynamicAnchor":"item","items":{"$dynamicRef":"#item"}}}} | [1] | [2] | /0 must be 1
-        {"$ref":"https://json-schema.org/draft/2020-12/schema"} | {"not":{}} | {"not":{"minLength":-1}} | /not/minLength must be at least 0
-        {"anyOf":[{"const":1},{"$ref":"#/$defs/a"}],"$defs":{"a":{"$ref":"#/$defs/a"}}} | 1 | 2 | the document must match one of the schemas [{"const":1},{"$ref":"#/$defs/a"}]"##,
+        {"$ref":"https://json-schema.org/draft/2020-12/schema"} | {"not":{}} | {"not":{"minLength":-1}} | /not/minLength must be at least 0"##,
     );
     let deep = "[".repeat(100) + &"]".repeat(100);
     assert_eq!(validate(r##"{"type":"array","items":{"$ref":"#"}}"##, &deep), "");
@@ -106,6 +105,53 @@ fn schemas_of_0_2_0_keep_their_meaning() {
         assert_eq!(validate(schema, r#""a""#), "", "{schema}");
         assert_ne!(validate(schema, r#""""#), "", "{schema}");
     }
+}
+
+#[test]
+fn stored_cycles_keep_their_meaning() {
+    let endless = r##"{"anyOf":[{"const":1},{"$ref":"#/$defs/a"}],"$defs":{"a":{"$ref":"#/$defs/a"}}}"##;
+    assert_eq!(validate(endless, "1"), "");
+    assert_eq!(
+        validate(endless, "2"),
+        r##"the document must match one of the schemas [{"const":1},{"$ref":"#/$defs/a"}]"##
+    );
+    let nested = r##"{"type":"object","properties":{"x":{"$id":"x","$ref":"#"}}}"##;
+    assert_eq!(validate(nested, r#"{"x":{"x":{}}}"#), "");
+    assert_eq!(validate(nested, r#"{"x":1}"#), r#"/x must be of type "object""#);
+}
+
+#[test]
+fn rounded_numbers_match_their_originals() {
+    for (schema, valid, invalid) in [
+        (r#"{"enum":[1e20]}"#, "100000000000000000001", "100000000000001000000"),
+        (r#"{"maximum":1e20}"#, "100000000000000000001", "100000000000001000000"),
+        (
+            r#"{"const":{"a":[1e20]}}"#,
+            r#"{"a":[100000000000000000001]}"#,
+            r#"{"b":[1e20]}"#,
+        ),
+        (
+            r#"{"maximum":1e20,"x-exact-numbers":{"/maximum":"1e20"}}"#,
+            "1e20",
+            "100000000000000000001",
+        ),
+    ] {
+        assert_eq!(validate(schema, valid), "", "{schema}");
+        assert_ne!(validate(schema, invalid), "", "{schema}");
+    }
+}
+
+#[test]
+fn new_cycles_are_refused() {
+    for schema in [
+        r##"{"not":{"$ref":"#"}}"##,
+        r##"{"if":{"$dynamicRef":"#"}}"##,
+        r##"{"items":{"$ref":"#/$defs/a"},"$defs":{"a":{"oneOf":[{"$ref":"#/items"}]}}}"##,
+    ] {
+        assert!(warnings(schema).unwrap_err().contains("cycle"), "{schema}");
+    }
+    let shared = r##"{"allOf":[{"$ref":"#/$defs/a"},{"$ref":"#/$defs/a"}],"$defs":{"a":{"items":{"$ref":"#"}}}}"##;
+    assert_eq!(warnings(shared), Ok(Vec::new()));
 }
 
 #[test]

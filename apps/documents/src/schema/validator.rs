@@ -9,15 +9,18 @@ use regress::Regex;
 
 use super::resources::{Resources, Target};
 use super::violation::{AMBIGUOUS, Checked, FORBIDDEN, Violation, require, violated};
-use super::{assertions, pattern};
+use super::{EXACT_NUMBERS, assertions, pattern};
 use crate::json::Json;
 
-/// The longest chain of references that is followed for one value. This limit breaks cycles.
+/// The longest chain of references that is followed for one value. This limit breaks the cycles that
+/// [`super::check()`] has not rejected.
 const REFERENCES_MAX: usize = 32;
 
 /// Validates any number of documents against one schema.
 pub struct Validator<'s> {
     resources: Resources<'s>,
+    /// Whether the schema can contain numbers that release 0.2.0 has rounded.
+    may_be_rounded: bool,
     /// The dynamic scope: the resources that evaluation has entered, outermost first.
     scope: Vec<usize>,
     /// The targets of `$ref`, by resource and address of the reference.
@@ -63,7 +66,8 @@ impl<'i, 'd> Instance<'i, 'd> {
 impl<'s> Validator<'s> {
     pub fn new(schema: &'s Json<'s>) -> Validator<'s> {
         Validator {
-            resources: Resources::of(schema),
+            resources: Resources::of_stored(schema),
+            may_be_rounded: schema.get(EXACT_NUMBERS).is_none(),
             scope: vec![0],
             targets: BTreeMap::new(),
             patterns: BTreeMap::new(),
@@ -165,7 +169,7 @@ impl<'s> Validator<'s> {
                 | ("prefixItems" | "items" | "contains", Json::Array(_)) => {
                     self.check_children(schema, (keyword, argument), instance)?;
                 }
-                _ => assertions::check(keyword, argument, value)?,
+                _ => assertions::check(keyword, argument, value, self.may_be_rounded)?,
             }
         }
         Ok(())

@@ -15,8 +15,8 @@ use crate::documents::members;
 const KEYWORD: &str = "x-exact-numbers";
 /// The maximum number of significant digits of a rounded number.
 const ROUNDED_DIGITS_MAX: usize = 17;
-/// The relative error that repeated rounding can accumulate.
-const ROUNDING_ERROR_MAX: f64 = 1e-13;
+/// The number of successive roundings that are recognized. Parsing is not exact, so each one can change the last digit.
+const ROUNDINGS_MAX: usize = 64;
 
 /// Returns `rules`, which were parsed from `body`, with the text of the rounded numbers in their schema.
 pub(super) fn preserve(mut rules: CollectionRules, body: &[u8]) -> CollectionRules {
@@ -31,7 +31,8 @@ pub(super) fn preserve(mut rules: CollectionRules, body: &[u8]) -> CollectionRul
         visit_numbers(body.schema, "", &mut |pointer, number| {
             // A client that has read the rules sends the rounded number back, together with the keyword.
             let recorded = earlier[pointer].as_str().filter(|exact| is_rounding_of(exact, number));
-            if let Some(text) = recorded.or((!survives_rounding(number)).then_some(number)) {
+            let is_needed = !survives_rounding(number) || looks_rounded(&reprint(number));
+            if let Some(text) = recorded.or(is_needed.then_some(number)) {
                 exact.insert(pointer.to_owned(), text.into());
             }
         });
@@ -61,22 +62,33 @@ fn visit_numbers(value: &RawValue, pointer: &str, visit: &mut dyn FnMut(&str, &s
 
 /// Returns whether a number keeps its value, however often it is parsed and printed.
 fn survives_rounding(number: &str) -> bool {
-    let reprint = |text: &str| json::parse(text).unwrap_or_default().to_string();
     let canonical = |text: &str| FieldValue::new(text.as_bytes()).canonical();
     let printed = reprint(number);
     canonical(&printed) == canonical(number) && reprint(&printed) == printed
 }
 
+fn reprint(number: &str) -> String {
+    json::parse(number).unwrap_or_default().to_string()
+}
+
+fn significant_digits(number: &str) -> usize {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(['-', '.'], "").trim_matches('0').len()
+}
+
+/// Returns whether the module would assume that release 0.2.0 has rounded this number, unless the schema has the keyword.
+/// This must match `apps/documents/src/schema/rounded.rs`.
+fn looks_rounded(printed: &str) -> bool {
+    let is_large = printed.parse::<f64>().is_ok_and(|number| number.abs() >= 9e15);
+    printed.contains(['.', 'e', 'E']) && (is_large || significant_digits(printed) >= 15)
+}
+
+/// Returns whether `number` is a result of parsing and printing `exact`, in any notation.
 fn is_rounding_of(exact: &str, number: &str) -> bool {
-    let mantissa = number
-        .split(['e', 'E'])
-        .next()
-        .unwrap_or_default()
-        .replace(['-', '.'], "");
-    let (Ok(exact), Ok(number)) = (serde_json::from_str::<f64>(exact), serde_json::from_str::<f64>(number)) else {
-        return false;
-    };
-    mantissa.trim_matches('0').len() <= ROUNDED_DIGITS_MAX && (exact - number).abs() <= exact.abs() * ROUNDING_ERROR_MAX
+    let value = number.parse::<f64>().ok();
+    let roundings = std::iter::successors(Some(reprint(exact)), |rounded| Some(reprint(rounded)));
+    let mut values = roundings.take(ROUNDINGS_MAX).map(|rounded| rounded.parse::<f64>().ok());
+    significant_digits(number) <= ROUNDED_DIGITS_MAX && value.is_some() && values.any(|rounded| rounded == value)
 }
 
 #[cfg(test)]
@@ -99,5 +111,21 @@ mod tests {
         assert_eq!(stored(&schema.to_string())[KEYWORD], schema[KEYWORD]);
         schema["a/b"][1] = json!(5);
         assert_eq!(stored(&schema.to_string()).get(KEYWORD), None);
+    }
+
+    #[test]
+    fn edited_number_replaces_recorded_text() {
+        let exact = "100000000000000000001";
+        let recorded = |number: &str| {
+            let schema = format!(r#"{{"maximum":{number},"{KEYWORD}":{{"/maximum":"{exact}"}}}}"#);
+            stored(&schema)[KEYWORD]["/maximum"].clone()
+        };
+        assert_eq!(recorded(&reprint(exact)), exact);
+        assert_eq!(recorded("100000000000001000000"), "100000000000001000000");
+    }
+
+    #[test]
+    fn number_that_looks_rounded_is_recorded() {
+        assert_eq!(stored(r#"{"maximum":1e20}"#)[KEYWORD], json!({"/maximum": "1e20"}));
     }
 }
