@@ -30,7 +30,14 @@ const FIRST: [Step; 7] = [
     // Every end-to-end test first fills the shared module cache. Without it, each node of the later steps would compile
     // the built-in modules while a request waits.
     ("compiling the built-in modules", |root| {
-        let arguments = ["test", "--workspace", "--quiet", "--test", "end_to_end", "json_patch_is_atomic"];
+        let arguments = [
+            "test",
+            "--workspace",
+            "--quiet",
+            "--test",
+            "end_to_end",
+            "json_patch_is_atomic",
+        ];
         run_cargo(root, &arguments)
     }),
     ("counts", |root| counts::run(root, &[])),
