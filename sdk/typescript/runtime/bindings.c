@@ -6,12 +6,14 @@
 struct Call call;
 
 void require_call(const char *what) {
-    if (heap_snapshot_bytes() > 0)
+    if (heap_snapshot_bytes() > 0 && !call.is_conversion)
         return;
     Buffer reason = {0};
-    buffer_append_text(&reason, "The top level of a module cannot use ");
+    buffer_append_text(&reason, call.is_conversion ? "A conversion cannot use " : "The top level of a module cannot use ");
     buffer_append_text(&reason, what);
-    buffer_append_text(&reason, ", because it runs once, during the build. Move the code into a command or query.");
+    buffer_append_text(&reason, call.is_conversion ? ", because its result must depend only on the row."
+                                                   : ", because it runs once, during the build.");
+    buffer_append_text(&reason, " Move the code into a command or query.");
     buffer_push(&reason, 0);
     trap_here((const char *)reason.bytes);
 }
@@ -73,7 +75,9 @@ BINDING(serve) {
 }
 
 BINDING(input) {
-    JSValue value = decode(schema_of(arguments[0]), call.input, NULL);
+    JSValue value = decode(schema_of(arguments[0]), call.input, call.is_conversion ? &call.converted : NULL);
+    // A conversion does not preserve undeclared fields.
+    call.converted.schema = NULL;
     Buffer text = {0};
     if (!JS_IsException(value) || !take_mismatch(&text))
         return value;
@@ -85,7 +89,7 @@ BINDING(output) {
     if (JS_IsPromise(arguments[1]))
         return JS_ThrowTypeError(js, "the handler returned a promise, but handlers must be synchronous");
     call.output.length = 1;
-    bool is_written = encode(schema_of(arguments[0]), arguments[1], NULL, &call.output);
+    bool is_written = encode(schema_of(arguments[0]), arguments[1], &call.converted, &call.output);
     return is_written ? JS_UNDEFINED : throw_mismatch("the handler's result", (Slice){0});
 }
 
@@ -117,8 +121,14 @@ BINDING(from_utf8) {
     Slice bytes;
     if (!borrow_bytes(arguments[0], &bytes))
         return JS_EXCEPTION;
-    bool is_rejected = JS_ToBool(js, arguments[1]) && !is_utf8(bytes);
-    JSValue text = is_rejected ? JS_UNDEFINED : JS_NewStringLen(js, (const char *)bytes.bytes, bytes.length);
+    JSValue text = JS_UNDEFINED;
+    if (is_utf8(bytes)) {
+        text = JS_NewStringLen(js, (const char *)bytes.bytes, bytes.length);
+    } else if (!JS_ToBool(js, arguments[1])) {
+        Buffer replaced = {0};
+        buffer_append_lossy(&replaced, bytes);
+        text = string_of(&replaced);
+    }
     release_bytes(arguments[0], bytes);
     return text;
 }

@@ -7,12 +7,14 @@ extern struct Call {
     // The payload, or the document to convert.
     Slice input;
     Buffer output;
-    bool can_write;
+    bool can_write, is_conversion;
+    // The long decimals of the document to convert.
+    UnknownFields converted;
     // The object that the SDK has passed to `serve`.
     JSValue dispatcher;
 } call;
 
-// Traps unless a call is running. `what` names the thing that the top level of a module cannot use.
+// Traps unless a command or query is running. `what` names the thing that other code cannot use.
 void require_call(const char *what);
 
 // Gets the bytes of a string or a Uint8Array. Returns false if it has thrown an exception.

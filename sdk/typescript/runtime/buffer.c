@@ -28,24 +28,42 @@ void buffer_free(Buffer *buffer) {
     *buffer = (Buffer){0};
 }
 
-bool is_utf8(Slice text) {
-    static const uint32_t smallest[] = {0, 0x80, 0x800, 0x10000};
-    const uint8_t *at = text.bytes, *end = at + text.length;
-    while (at < end) {
-        uint32_t code = *at++;
-        if (code < 0x80)
-            continue;
-        int rest = code >= 0xf0 ? 3 : code >= 0xe0 ? 2 : 1;
-        if (code < 0xc0 || code > 0xf4 || end - at < rest)
+// Advances past a character that is not ASCII, and returns whether it is valid. If it is not, advances past the longest
+// prefix of a valid character, or else past one byte.
+static bool skip_character(const uint8_t **at, const uint8_t *end) {
+    uint8_t first = *(*at)++;
+    if (first < 0xc2 || first > 0xf4)
+        return false;
+    // The range of the second byte excludes overlong forms, surrogates and code points beyond U+10FFFF.
+    uint8_t low = first == 0xe0 ? 0xa0 : first == 0xf0 ? 0x90 : 0x80;
+    uint8_t high = first == 0xed ? 0x9f : first == 0xf4 ? 0x8f : 0xbf;
+    for (int rest = first >= 0xf0 ? 3 : first >= 0xe0 ? 2 : 1; rest > 0; rest--, (*at)++) {
+        if (*at == end || **at < low || **at > high)
             return false;
-        code &= 0x3fu >> rest;
-        for (int i = 0; i < rest; i++) {
-            if ((*at & 0xc0) != 0x80)
-                return false;
-            code = code << 6 | (*at++ & 0x3f);
-        }
-        if (code < smallest[rest] || code > 0x10ffff || (code >= 0xd800 && code <= 0xdfff))
+        low = 0x80;
+        high = 0xbf;
+    }
+    return true;
+}
+
+bool is_utf8(Slice text) {
+    for (const uint8_t *at = text.bytes, *end = at + text.length; at < end;) {
+        if (*at < 0x80)
+            at++;
+        else if (!skip_character(&at, end))
             return false;
     }
     return true;
+}
+
+void buffer_append_lossy(Buffer *buffer, Slice bytes) {
+    for (const uint8_t *at = bytes.bytes, *end = at + bytes.length; at < end;) {
+        const uint8_t *start = at;
+        if (*at < 0x80)
+            buffer_push(buffer, *at++);
+        else if (skip_character(&at, end))
+            buffer_append(buffer, (Slice){start, (size_t)(at - start)});
+        else
+            buffer_append_text(buffer, "\xef\xbf\xbd");
+    }
 }

@@ -19,6 +19,8 @@ typedef struct {
 void buffer_grow(Buffer *buffer, size_t additional);
 void buffer_append(Buffer *buffer, Slice bytes);
 void buffer_append_text(Buffer *buffer, const char *text);
+// Appends bytes as UTF-8. Replaces invalid sequences with U+FFFD, as the WHATWG Encoding standard does.
+void buffer_append_lossy(Buffer *buffer, Slice bytes);
 void buffer_free(Buffer *buffer);
 
 // Returns whether the bytes are UTF-8. QuickJS encodes an unpaired surrogate as bytes that are not.

@@ -16,6 +16,25 @@ static JSValue read_nested(Reader *reader, const Schema *schema) {
     return value;
 }
 
+// Returns the value of an optional schema without input. It is undefined unless a Standard Schema has a default.
+static JSValue read_absent(const Schema *schema) {
+    if (schema->kind == KIND_OPTIONAL)
+        return JS_UNDEFINED;
+    const Member *inner = schema->members;
+    while (!inner->schema->is_optional)
+        inner++;
+    JSValue value = read_absent(inner->schema);
+    bool is_checked = schema->kind == KIND_STANDARD || (schema->kind == KIND_REFINED && !JS_IsUndefined(value));
+    return is_checked ? check_refinement(schema, value, false) : value;
+}
+
+// Only the schema of a whole value can be that of bytes, so this consumes all input.
+static JSValue read_bytes(Reader *reader) {
+    const uint8_t *start = reader->at;
+    reader->at = reader->end;
+    return JS_NewUint8ArrayCopy(js, start, (size_t)(reader->end - start));
+}
+
 static JSValue read_text(Reader *reader) {
     if (peek(reader) != '"')
         return mismatch_kind(KIND_STRING);
@@ -125,11 +144,15 @@ static JSValue read_object(Reader *reader, const Schema *object) {
     for (size_t i = 0; i < object->count; i++) {
         if (!JS_IsUninitialized(values[i]))
             continue;
-        is_complete = false;
-        if (!object->members[i].schema->is_optional) {
-            mismatch("the field is missing");
-            return mismatch_in_field(object->members[i].name);
-        }
+        const Member *field = &object->members[i];
+        JSValue value = field->schema->is_optional ? read_absent(field->schema) : mismatch("the field is missing");
+        if (JS_IsException(value))
+            return mismatch_in_field(field->name);
+        // An absent field must hide the inherited property with its name.
+        if (!JS_IsUndefined(value) || field->is_inherited)
+            values[i] = value;
+        else
+            is_complete = false;
     }
     if (is_complete)
         return engine_object_like(js, object->extra, values);
@@ -180,7 +203,7 @@ static JSValue read_value(Reader *reader, const Schema *schema) {
     case KIND_JSON:
         return read_any(reader);
     case KIND_BYTES:
-        return mismatch("bytes cannot be part of a JSON value");
+        return read_bytes(reader);
     case KIND_STRING:
         return read_text(reader);
     case KIND_BOOLEAN:
@@ -205,20 +228,24 @@ static JSValue read_value(Reader *reader, const Schema *schema) {
     case KIND_NULLABLE:
         return consume_word(reader, "null") ? JS_NULL : read_value(reader, schema->members[0].schema);
     case KIND_REFINED:
-        return check_refinement(schema, read_value(reader, schema->members[0].schema));
+    case KIND_STANDARD:
+        return check_refinement(schema, read_value(reader, schema->members[0].schema), false);
     }
 }
 
 JSValue decode(const Schema *schema, Slice text, UnknownFields *unknown) {
-    if (schema->kind == KIND_BYTES)
-        return JS_NewUint8ArrayCopy(js, text.bytes, text.length);
     // An empty payload stands for no value, or for an object without fields.
     if (text.length == 0 && schema->is_optional)
-        return JS_UNDEFINED;
+        return read_absent(schema);
     if (text.length == 0 && schema->kind == KIND_OBJECT)
         text = slice_of_text("{}");
-    Reader reader = {text.bytes, text.bytes + text.length, 0, unknown};
+    Reader reader = {.at = text.bytes, .end = text.bytes + text.length, .unknown = unknown};
     JSValue value = read_value(&reader, schema);
+    // A timer has no empty payload, so `null` stands for it.
+    if (JS_IsException(value) && schema->is_optional && slices_equal(text, slice_of_text("null")) && take_mismatch(NULL))
+        return read_absent(schema);
+    if (unknown && reader.has_long_decimal && !JS_IsException(value))
+        buffer_append(&unknown->document, text);
     peek(&reader);
     return JS_IsException(value) || reader.at == reader.end ? value : mismatch(INVALID);
 }

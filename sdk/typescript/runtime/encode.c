@@ -3,6 +3,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "decimals.h"
 #include "dtoa.h"
 #include "schema.h"
 
@@ -13,7 +14,12 @@ typedef struct {
     Buffer *out;
     // The number of arrays and objects that are open.
     int nesting;
+    // The number of unions that are open.
+    int unions;
     const UnknownFields *unknown;
+    // The long decimals of the row that is being replaced. `path` is updated only if there are any.
+    Buffer decimals;
+    Path path;
 } Writer;
 
 // The functions of this file return JS_UNDEFINED or JS_EXCEPTION.
@@ -44,13 +50,29 @@ void encode_string(Slice text, Buffer *out) {
     buffer_push(out, '"');
 }
 
+// Gets the UTF-8 of a string, which the caller releases with JS_FreeCString.
+static JSValue borrow_text(JSValueConst value, Slice *text) {
+    text->bytes = (const uint8_t *)JS_ToCStringLen(js, &text->length, value);
+    if (!text->bytes)
+        return JS_EXCEPTION;
+    return is_utf8(*text) ? JS_UNDEFINED : mismatch("the string has an unpaired surrogate");
+}
+
+static JSValue write_bytes(Writer *writer, JSValueConst value) {
+    if (JS_GetTypedArrayType(value) != JS_TYPED_ARRAY_UINT8)
+        return mismatch_kind(KIND_BYTES);
+    Slice bytes;
+    bytes.bytes = JS_GetUint8Array(js, &bytes.length, value);
+    if (!bytes.bytes)
+        return JS_EXCEPTION;
+    buffer_append(writer->out, bytes);
+    return JS_UNDEFINED;
+}
+
 static JSValue write_text(Writer *writer, JSValueConst value) {
     Slice text;
-    text.bytes = (const uint8_t *)JS_ToCStringLen(js, &text.length, value);
-    if (!text.bytes)
+    if (JS_IsException(borrow_text(value, &text)))
         return JS_EXCEPTION;
-    if (!is_utf8(text))
-        return mismatch("the string has an unpaired surrogate");
     encode_string(text, writer->out);
     JS_FreeCString(js, (const char *)text.bytes);
     return JS_UNDEFINED;
@@ -73,12 +95,44 @@ static JSValue write_literal(Writer *writer, JSValueConst value) {
     return JS_UNDEFINED;
 }
 
+static JSValue write_decimal(Writer *writer, Kind kind, const Decimal *stored) {
+    if (kind == KIND_INTEGER)
+        return mismatch_kind(kind);
+    if (stored->is_ambiguous)
+        return mismatch("writing would round a stored number, because the field has another with the same double");
+    buffer_append(writer->out, stored->text);
+    return JS_UNDEFINED;
+}
+
+static JSValue write_with_exponent(Writer *writer, double number) {
+    int flags = JS_DTOA_FORMAT_FREE | JS_DTOA_EXP_ENABLED;
+    char *end = (char *)buffer_reserve(writer->out, (size_t)js_dtoa_max_len(number, 10, 0, flags) + 1);
+    JSDTOATempMem scratch;
+    writer->out->length += (size_t)js_dtoa(end, number, 10, 0, flags, &scratch);
+    return JS_UNDEFINED;
+}
+
 static JSValue write_number(Writer *writer, Kind kind, JSValueConst value) {
-    if (JS_VALUE_GET_TAG(value) == JS_TAG_INT)
+    bool is_small = JS_VALUE_GET_TAG(value) == JS_TAG_INT;
+    if (is_small && writer->decimals.length == 0)
         return write_literal(writer, value);
-    double number = JS_IsNumber(value) ? JS_VALUE_GET_FLOAT64(value) : (double)NAN;
-    bool is_safe = fabs(number) <= (double)SAFE_INTEGER_MAX && trunc(number) == number;
-    return (kind == KIND_INTEGER ? is_safe : isfinite(number)) ? write_literal(writer, value) : mismatch_kind(kind);
+    double number = is_small ? JS_VALUE_GET_INT(value) : JS_IsNumber(value) ? JS_VALUE_GET_FLOAT64(value) : (double)NAN;
+    bool is_large = fabs(number) > (double)SAFE_INTEGER_MAX;
+    if (!isfinite(number) || (kind == KIND_INTEGER && (is_large || trunc(number) != number)))
+        return mismatch_kind(kind == KIND_INTEGER ? kind : KIND_NUMBER);
+    // In a union, an integer must leave a long decimal to the alternative that has read it.
+    bool may_be_decimal = kind != KIND_INTEGER || writer->unions > 0;
+    const Decimal *stored = may_be_decimal ? decimals_find(&writer->decimals, writer->path, number) : NULL;
+    if (stored)
+        return write_decimal(writer, kind, stored);
+    if (number == 0 && signbit(number) && kind != KIND_INTEGER) {
+        buffer_append_text(writer->out, "-0.0");
+        return JS_UNDEFINED;
+    }
+    // Without an exponent, the number could be read back as a bigint.
+    if (is_large && (kind == KIND_JSON || writer->unions > 0))
+        return write_with_exponent(writer, number);
+    return write_literal(writer, value);
 }
 
 static JSValue write_bigint(Writer *writer, Kind kind, JSValueConst value) {
@@ -103,6 +157,15 @@ static JSValue write_nested(Writer *writer, const Schema *schema, JSValue value)
     writer->nesting--;
     JS_FreeValue(js, value);
     return result;
+}
+
+static JSValue write_field(Writer *writer, const Schema *schema, Slice name, JSValue value) {
+    Path parent = writer->path;
+    if (writer->decimals.length > 0)
+        writer->path = path_of_field(parent, name);
+    JSValue result = write_nested(writer, schema, value);
+    writer->path = parent;
+    return JS_IsException(result) ? mismatch_in_field(name) : result;
 }
 
 static JSValue write_array(Writer *writer, const Schema *items, JSValueConst array) {
@@ -141,13 +204,16 @@ static JSValue write_record(Writer *writer, const Schema *values, JSValueConst r
             continue;
         if (out->length > start)
             buffer_push(out, ',');
-        JSValue name = JS_AtomToString(js, names[i].atom);
-        if (JS_IsException(write_text(writer, name)))
+        JSValue key = JS_AtomToString(js, names[i].atom);
+        Slice name;
+        if (JS_IsException(borrow_text(key, &name)))
             return JS_EXCEPTION;
+        encode_string(name, out);
         buffer_push(out, ':');
-        if (JS_IsException(write_nested(writer, values, value)))
-            return mismatch_in_field(slice_of_text(JS_ToCString(js, name)));
-        JS_FreeValue(js, name);
+        if (JS_IsException(write_field(writer, values, name, value)))
+            return JS_EXCEPTION;
+        JS_FreeCString(js, (const char *)name.bytes);
+        JS_FreeValue(js, key);
     }
     JS_FreePropertyEnum(js, names, count);
     buffer_push(out, '}');
@@ -161,14 +227,15 @@ static JSValue write_object(Writer *writer, const Schema *schema, JSValueConst o
     buffer_push(out, '{');
     size_t start = out->length;
     for (const Member *field = schema->members; field < schema->members + schema->count; field++) {
-        JSValue value = JS_GetProperty(js, object, field->atom);
+        bool is_absent = field->is_inherited && JS_GetOwnProperty(js, NULL, object, field->atom) == 0;
+        JSValue value = is_absent ? JS_UNDEFINED : JS_GetProperty(js, object, field->atom);
         if (JS_IsUndefined(value) && field->schema->is_optional)
             continue;
         if (out->length > start)
             buffer_push(out, ',');
         buffer_append(out, field->label);
-        if (JS_IsException(write_nested(writer, field->schema, value)))
-            return mismatch_in_field(field->name);
+        if (JS_IsException(write_field(writer, field->schema, field->name, value)))
+            return JS_EXCEPTION;
     }
     const UnknownFields *unknown = writer->unknown;
     if (writer->nesting == 0 && unknown && unknown->schema == schema) {
@@ -182,7 +249,9 @@ static JSValue write_object(Writer *writer, const Schema *schema, JSValueConst o
 static JSValue write_union(Writer *writer, const Schema *schema, JSValueConst value) {
     size_t start = writer->out->length;
     for (size_t i = 0; i < schema->count; i++) {
+        writer->unions++;
         JSValue result = write_value(writer, schema->members[i].schema, value);
+        writer->unions--;
         if (!JS_IsException(result) || !take_mismatch(NULL))
             return result;
         writer->out->length = start;
@@ -194,7 +263,7 @@ static JSValue write_any(Writer *writer, JSValueConst value) {
     if (JS_IsString(value))
         return write_text(writer, value);
     if (JS_IsNumber(value))
-        return write_number(writer, KIND_NUMBER, value);
+        return write_number(writer, KIND_JSON, value);
     if (JS_IsBigInt(value) || JS_IsBool(value) || JS_IsNull(value))
         return write_literal(writer, value);
     if (JS_IsArray(value))
@@ -215,7 +284,8 @@ static JSValue write_checked(Writer *writer, const Schema *schema, JSValueConst 
     bool is_enum = schema->kind == KIND_ENUM;
     if (JS_IsException(write_value(writer, is_enum ? &any_json : schema->members[0].schema, value)))
         return JS_EXCEPTION;
-    JSValue checked = (is_enum ? check_enum : check_refinement)(schema, JS_DupValue(js, value));
+    JSValue copy = JS_DupValue(js, value);
+    JSValue checked = is_enum ? check_enum(schema, copy) : check_refinement(schema, copy, true);
     JS_FreeValue(js, checked);
     return JS_IsException(checked) ? checked : JS_UNDEFINED;
 }
@@ -225,7 +295,7 @@ static JSValue write_value(Writer *writer, const Schema *schema, JSValueConst va
     case KIND_JSON:
         return write_any(writer, value);
     case KIND_BYTES:
-        return mismatch("bytes cannot be part of a JSON value");
+        return write_bytes(writer, value);
     case KIND_STRING:
         return JS_IsString(value) ? write_text(writer, value) : mismatch_kind(KIND_STRING);
     case KIND_BOOLEAN:
@@ -238,6 +308,7 @@ static JSValue write_value(Writer *writer, const Schema *schema, JSValueConst va
         return write_bigint(writer, schema->kind, value);
     case KIND_ENUM:
     case KIND_REFINED:
+    case KIND_STANDARD:
         return write_checked(writer, schema, value);
     case KIND_ARRAY:
         return write_array(writer, schema->members[0].schema, value);
@@ -255,18 +326,19 @@ static JSValue write_value(Writer *writer, const Schema *schema, JSValueConst va
 }
 
 bool encode(const Schema *schema, JSValueConst value, const UnknownFields *unknown, Buffer *out) {
-    if (schema->kind == KIND_BYTES) {
-        Slice bytes = {0};
-        if (JS_GetTypedArrayType(value) != JS_TYPED_ARRAY_UINT8)
-            return !JS_IsException(mismatch_kind(KIND_BYTES));
-        bytes.bytes = JS_GetUint8Array(js, &bytes.length, value);
-        if (!bytes.bytes)
-            return false;
-        buffer_append(out, bytes);
-        return true;
-    }
     if (JS_IsUndefined(value) && schema->is_optional)
         return true;
-    Writer writer = {out, 0, unknown};
-    return !JS_IsException(write_value(&writer, schema, value));
+    Writer writer = {.out = out, .unknown = unknown};
+    // A refinement could read the row again, which releases the remembered copy.
+    Buffer stored = {0};
+    if (unknown && unknown->document.length > 0) {
+        buffer_append(&stored, slice_of(&unknown->document));
+        writer.decimals = decimals_of(slice_of(&stored));
+    }
+    bool is_written = !JS_IsException(write_value(&writer, schema, value));
+    if (stored.bytes) {
+        buffer_free(&writer.decimals);
+        buffer_free(&stored);
+    }
+    return is_written;
 }

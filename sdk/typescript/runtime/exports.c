@@ -185,6 +185,7 @@ EXPORT("query") uint64_t query(const uint8_t *input, size_t length) {
 
 EXPORT("migrate") uint64_t migrate(const uint8_t *input, size_t length) {
     call.input = (Slice){input, length};
+    call.is_conversion = true;
     JSValue table = take_name();
     JSValue from = JS_NewInt32(js, take_u16());
     JSValue to = JS_NewInt32(js, take_u16());

@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "cutils.h"
+#include "decimals.h"
 
 JSValue bigint_function;
 
@@ -134,10 +135,13 @@ JSValue read_number(Reader *reader, Kind kind) {
         int64_t value = is_negative ? -(int64_t)magnitude : (int64_t)magnitude;
         if (wants_bigint)
             return JS_NewBigInt64(js, value);
+        if (magnitude == 0 && is_negative && kind != KIND_INTEGER)
+            return JS_NewFloat64(js, -0.0);
         if (magnitude <= SAFE_INTEGER_MAX)
             return JS_NewInt64(js, value);
     }
     if (kind == KIND_INTEGER || (kind == KIND_INT64 && !is_int64(text)))
         return mismatch_kind(kind);
+    reader->has_long_decimal |= is_long_decimal(text);
     return convert_number(text, kind, is_integer);
 }

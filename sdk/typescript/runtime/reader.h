@@ -7,6 +7,7 @@ typedef struct {
     // The number of arrays and objects that are open.
     int nesting;
     UnknownFields *unknown;
+    bool has_long_decimal;
 } Reader;
 
 // Skips whitespace, and returns the next byte without consuming it, or 0 at the end.

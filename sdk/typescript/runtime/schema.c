@@ -20,6 +20,7 @@ static void define_field(Schema *object, Member *field) {
     buffer_push(&label, ':');
     field->label = (Slice){memcpy(heap_allocate(label.length), label.bytes, label.length), label.length};
     buffer_free(&label);
+    field->is_inherited = JS_HasProperty(js, object->extra, field->atom) > 0;
     JS_DefinePropertyValue(js, object->extra, field->atom, JS_UNDEFINED, JS_PROP_C_W_E);
 }
 
@@ -37,7 +38,7 @@ JSValue schema_define(Kind kind, JSValueConst schemas, JSValueConst values, JSVa
         member->value = JS_GetPropertyUint32(js, values, i);
         if (kind == KIND_OBJECT)
             define_field(schema, member);
-        if (kind == KIND_UNION || kind == KIND_NULLABLE || kind == KIND_REFINED)
+        if (kind == KIND_UNION || kind == KIND_NULLABLE || kind == KIND_REFINED || kind == KIND_STANDARD)
             schema->is_optional |= member->schema->is_optional;
     }
     schema->is_optional |= kind == KIND_OPTIONAL;
@@ -54,11 +55,12 @@ JSValue check_enum(const Schema *schema, JSValue value) {
     return mismatch(JS_ToCString(js, schema->extra));
 }
 
-JSValue check_refinement(const Schema *schema, JSValue value) {
+JSValue check_refinement(const Schema *schema, JSValue value, bool is_written) {
     if (JS_IsException(value))
         return value;
     // The function returns a description of the problem, or an array that contains the value.
-    JSValue result = JS_Call(js, schema->extra, JS_UNDEFINED, 1, &value);
+    JSValue arguments[] = {value, JS_NewBool(js, is_written)};
+    JSValue result = JS_Call(js, schema->extra, JS_UNDEFINED, 2, arguments);
     JS_FreeValue(js, value);
     if (JS_IsException(result))
         return result;

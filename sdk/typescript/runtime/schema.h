@@ -23,6 +23,7 @@ typedef enum {
     KIND_OPTIONAL,
     KIND_NULLABLE,
     KIND_REFINED,
+    KIND_STANDARD,
 } Kind;
 
 typedef struct Schema Schema;
@@ -35,6 +36,8 @@ typedef struct {
     JSAtom atom;
     // The field's name as UTF-8, and as it is written: in quotes, with a colon.
     Slice name, label;
+    // Whether every object inherits a property with the field's name, such as `constructor`.
+    bool is_inherited;
 } Member;
 
 struct Schema {
@@ -47,12 +50,14 @@ struct Schema {
     Member members[];
 };
 
-// The fields of a stored row that its schema does not declare.
+// The parts of a stored row that its value lacks: the fields that its schema does not declare, and excess digits.
 typedef struct {
     // The object schema that read the row. Only the same schema writes the fields back.
     const Schema *schema;
     // The fields as they were stored, each preceded by a comma.
     Buffer text;
+    // A copy of the row if it has a long decimal (see decimals.h), and otherwise empty.
+    Buffer document;
 } UnknownFields;
 
 // The maximum nesting of arrays and objects, as in the Rust SDK.
@@ -67,15 +72,15 @@ static inline const Schema *schema_of(JSValueConst handle) {
     return (const Schema *)(uintptr_t)JS_VALUE_GET_INT(handle);
 }
 
-// Returns the value, or JS_EXCEPTION. If `unknown` is not null, it receives the undeclared top-level fields.
+// Returns the value, or JS_EXCEPTION. If `unknown` is not null, it receives what the value lacks.
 JSValue decode(const Schema *schema, Slice text, UnknownFields *unknown);
-// Appends the value, with the fields in `unknown` if that is not null. Returns whether it succeeded.
+// Appends the value, with the contents of `unknown` if that is not null. Returns whether it succeeded.
 bool encode(const Schema *schema, JSValueConst value, const UnknownFields *unknown, Buffer *out);
 void encode_string(Slice text, Buffer *out);
 
 // These two functions take ownership of a value, and return the value to use or JS_EXCEPTION.
 JSValue check_enum(const Schema *schema, JSValue value);
-JSValue check_refinement(const Schema *schema, JSValue value);
+JSValue check_refinement(const Schema *schema, JSValue value, bool is_written);
 bool is_int64(Slice digits);
 
 // When `decode` or `encode` fails, either a JavaScript exception is pending, or a mismatch has been recorded.

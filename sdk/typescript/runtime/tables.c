@@ -32,7 +32,7 @@ static JSValue decode_row(const Schema *schema, Slice table, Slice key, Slice do
     JSValue value = decode(schema, document, call.can_write ? &unknown : NULL);
     if (JS_IsException(value))
         return throw_row_mismatch("the stored row \"", table, key);
-    if (unknown.text.length > 0)
+    if (unknown.text.length > 0 || unknown.document.length > 0)
         unknown_remember(table, key, unknown);
     return value;
 }

@@ -39,6 +39,7 @@ void unknown_remember(Slice table, Slice key, UnknownFields fields) {
         **link = (Row){.table = copy(table), .key = copy(key)};
     }
     buffer_free(&(*link)->fields.text);
+    buffer_free(&(*link)->fields.document);
     (*link)->fields = fields;
 }
 

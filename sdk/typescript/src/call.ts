@@ -1,7 +1,7 @@
 import type { Context } from "./context.js";
 import { command, type Command, type CommandOptions } from "./handler.js";
 import { native } from "./native.js";
-import { ANYTHING, s, Schema, type Json } from "./schema.js";
+import { ANYTHING, nested, s, Schema, type Json } from "./schema.js";
 
 /** The methods of `Uint8Array` that the runtime has, but that ES2023 does not declare. */
 type Base64Bytes = Uint8Array & { toBase64(): string };
@@ -101,7 +101,10 @@ export function resultHandler<C extends NonNullable<unknown> | null>(
     gave_up: s.string().optional(),
   });
   // The manifest describes only the part that the application defines, because a payload's schema must not change.
-  const toJSON = () => ({ type: "object", properties: { context: declaration.context.toJSON() } });
+  const toJSON = () => ({
+    type: "object",
+    properties: { context: nested(declaration.context, "properties", "context") },
+  });
   const handler = command(name, {
     ...declaration,
     internal: true,
@@ -132,5 +135,6 @@ export function encodeCall<C>(call: Call<C>): string {
     at_most_once: call.atMostOnce,
     response_headers: call.responseHeaders,
   });
-  return call.then ? `${row.slice(0, -1)},"context":${call.then.context.stringify(call.context)}}` : row;
+  const passed = call.then?.context.stringify(call.context);
+  return passed ? `${row.slice(0, -1)},"context":${passed}}` : row;
 }

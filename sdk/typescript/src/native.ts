@@ -6,7 +6,7 @@ export type Key = string | Uint8Array;
 /** The kinds of schema, in the order of runtime/schema.h. */
 export const KINDS = [
   ...["json", "bytes", "string", "boolean", "number", "integer", "bigint", "int64"],
-  ...["enum", "array", "record", "object", "union", "optional", "nullable", "refined"],
+  ...["enum", "array", "record", "object", "union", "optional", "nullable", "refined", "standard"],
 ] as const;
 
 /** The address of a schema in the runtime. */

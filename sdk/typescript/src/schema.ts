@@ -16,7 +16,9 @@ type ObjectOf<F extends Fields> = Merged<
 >;
 
 /** Returns a description of the problem, or an array that contains the value to use. */
-type Refinement = (value: never) => string | [unknown];
+type Refinement = (value: never, isWritten: boolean) => string | [unknown];
+
+type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes">>;
 
 /** A schema of another library, such as Zod. See https://standardschema.dev. */
 interface StandardSchema<T> {
@@ -36,33 +38,36 @@ export class Schema<T> {
   readonly handle: number;
   /** Whether an object's field with this schema may be absent. */
   readonly isOptional: boolean;
+  /** Whether the values are raw bytes instead of JSON. */
+  readonly isBytes: boolean;
   /** Returns the JSON Schema. */
   readonly toJSON: () => JsonSchema;
 
   /** @internal */
-  constructor(handle: number, toJSON: () => JsonSchema, isOptional = false) {
+  constructor(handle: number, toJSON: () => JsonSchema, { isOptional = false, isBytes = false }: Traits = {}) {
     this.handle = handle;
     this.toJSON = toJSON;
     this.isOptional = isOptional;
+    this.isBytes = isBytes;
   }
 
   /** Allows a field to be absent, or a payload to be empty. */
   optional(): Schema<T | undefined> {
-    return new Schema(define("optional", [this]), this.toJSON, true);
+    return new Schema(define("optional", [this]), this.toJSON, { isOptional: true, isBytes: this.isBytes });
   }
 
   /** Allows `null`. */
   nullable(): Schema<T | null> {
     return new Schema(
       define("nullable", [this]),
-      () => ({ anyOf: [this.toJSON(), { type: "null" }] }),
-      this.isOptional,
+      () => ({ anyOf: [nested(this, "anyOf", "0"), { type: "null" }] }),
+      this,
     );
   }
 
   /** Adds a description to the JSON Schema, which generated clients show. */
   describe(description: string): Schema<T> {
-    return new Schema(this.handle, () => ({ ...this.toJSON(), description }), this.isOptional);
+    return new Schema(this.handle, () => ({ ...this.toJSON(), description }), this);
   }
 
   /** Rejects the values for which `accepts` returns false. The JSON Schema does not include this condition. */
@@ -77,6 +82,7 @@ export class Schema<T> {
 
   /** Validates a value, and returns it as JSON. Throws a `TypeError` if it does not match. */
   stringify(value: T): string {
+    if (this.isBytes) throw new TypeError("s.bytes() does not describe JSON. Use another schema for this value.");
     return native.stringify(this.handle, value);
   }
 }
@@ -87,12 +93,39 @@ function define(
   values: readonly unknown[] = [],
   extra?: unknown,
 ): number {
+  if (kind !== "optional" && kind !== "refined" && inner.some(({ isBytes }) => isBytes)) {
+    throw new TypeError(
+      "s.bytes() cannot be part of a JSON value. Use it only for a whole payload, reply, row or event.",
+    );
+  }
   const handles = inner.map((schema) => schema.handle);
   return native.define(KINDS.indexOf(kind), handles, values, extra);
 }
 
 function refined<T>(inner: Schema<unknown>, refinement: Refinement, toJSON: () => JsonSchema): Schema<T> {
-  return new Schema(define("refined", [inner], [], refinement), toJSON, inner.isOptional);
+  return new Schema(define("refined", [inner], [], refinement), toJSON, inner);
+}
+
+/** Returns a schema's JSON Schema for use at a path inside another, with references that start at the outer one. */
+export function nested(schema: Schema<unknown>, ...path: string[]): JsonSchema {
+  const steps = path.map((step) => `/${encodeURIComponent(step.replaceAll("~", "~0").replaceAll("/", "~1"))}`);
+  return rebase(schema.toJSON(), `#${steps.join("")}`) as JsonSchema;
+}
+
+function rebase(json: unknown, root: string): unknown {
+  if (Array.isArray(json)) return json.map((item) => rebase(item, root));
+  // The references in a schema with an `$id` are relative to that schema.
+  if (typeof json !== "object" || json === null || "$id" in json) return json;
+  return mapFields(json, (value, keyword) => {
+    if (keyword === "$ref" && typeof value === "string") return value.replace(/^#(?=$|\/)/, () => root);
+    if (["const", "default", "enum", "examples"].includes(keyword)) return value;
+    const isMap = ["properties", "patternProperties", "dependentSchemas", "$defs", "definitions"].includes(keyword);
+    return isMap ? mapFields(value as object, (inner) => rebase(inner, root)) : rebase(value, root);
+  });
+}
+
+function mapFields(object: object, map: (value: unknown, name: string) => unknown): object {
+  return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value, name)]));
 }
 
 function primitive<T>(kind: (typeof KINDS)[number], json: JsonSchema): Schema<T> {
@@ -131,7 +164,7 @@ function oneOf<const V extends readonly (string | number | boolean | null)[]>(va
 }
 
 const JSON_VALUE = primitive<Json>("json", {});
-const BYTES = primitive<Uint8Array>("bytes", {});
+const BYTES = new Schema<Uint8Array>(define("bytes"), () => ({}), { isBytes: true });
 const STRING = primitive<string>("string", { type: "string" });
 const BOOLEAN = primitive<boolean>("boolean", { type: "boolean" });
 const SAFE = Number.MAX_SAFE_INTEGER;
@@ -168,29 +201,36 @@ export const s = {
   literal: <const V extends string | number | boolean | null>(value: V): Schema<V> => oneOf([value]),
 
   array<T>(items: Schema<T>, options?: { minItems?: number; maxItems?: number }): Schema<T[]> {
-    const array = new Schema<T[]>(define("array", [items]), () => ({ type: "array", items: items.toJSON() }));
+    const array = new Schema<T[]>(define("array", [items]), () => ({ type: "array", items: nested(items, "items") }));
     return constrained(array, options, ({ length }) => outside(length, options?.minItems, options?.maxItems, " items"));
   },
 
   /** An object with arbitrary field names. */
   record<T>(values: Schema<T>): Schema<Record<string, T>> {
-    return new Schema(define("record", [values]), () => ({ type: "object", additionalProperties: values.toJSON() }));
+    return new Schema(define("record", [values]), () => ({
+      type: "object",
+      additionalProperties: nested(values, "additionalProperties"),
+    }));
   },
 
   /** An object. Only the declared fields are read and written, in the order of their declaration. */
   object<F extends Fields>(fields: F): Schema<ObjectOf<F>> {
     return new Schema(define("object", Object.values(fields), Object.keys(fields)), () => ({
       type: "object",
-      properties: Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, field.toJSON()])),
+      properties: Object.fromEntries(
+        Object.entries(fields).map(([name, field]) => [name, nested(field, "properties", name)]),
+      ),
       required: Object.keys(fields).filter((name) => !fields[name]?.isOptional),
     }));
   },
 
   /** The first alternative that matches. Give alternatives that are objects a literal field to tell them apart. */
   union<A extends Schema<unknown>[]>(...alternatives: A): Schema<Infer<A[number]>> {
-    const toJSON = () => ({ anyOf: alternatives.map((alternative) => alternative.toJSON()) });
+    const toJSON = () => ({
+      anyOf: alternatives.map((alternative, position) => nested(alternative, "anyOf", `${position}`)),
+    });
     const isOptional = alternatives.some((alternative) => alternative.isOptional);
-    return new Schema(define("union", alternatives), toJSON, isOptional);
+    return new Schema(define("union", alternatives), toJSON, { isOptional });
   },
 
   json: (): Schema<Json> => JSON_VALUE,
@@ -198,7 +238,10 @@ export const s = {
   /** Raw bytes instead of JSON. This can only be the schema of a whole payload, reply, row or event. */
   bytes: (): Schema<Uint8Array> => BYTES,
 
-  /** A schema of a library that implements Standard Schema, such as Zod. */
+  /**
+   * A schema of a library that implements Standard Schema, such as Zod. A value can be written only if the schema
+   * would read it back unchanged.
+   */
   standard<T>(schema: StandardSchema<T>): Schema<T> {
     const standard = schema["~standard"];
     const validate = (value: unknown): string | [T] => {
@@ -207,9 +250,46 @@ export const s = {
       return result.issues ? result.issues.map(describeIssue).join("; ") : [result.value];
     };
     const toJSON = () => ({ ...standard.jsonSchema?.input({ target: "draft-2020-12" }), $schema: undefined });
-    return refined(JSON_VALUE, validate, toJSON);
+    const refinement = (value: unknown, isWritten: boolean) =>
+      isWritten ? readBack(value, validate) : validate(value);
+    const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
+    return new Schema(define("standard", [inner], [], refinement), toJSON, inner);
   },
 };
+
+type Validate = (value: unknown) => string | [unknown];
+
+function acceptsUndefined(validate: Validate): boolean {
+  try {
+    return typeof validate(undefined) !== "string";
+  } catch {
+    // A preprocessor may assume that there is a value.
+    return false;
+  }
+}
+
+/** Checks that a written value is read back unchanged. Otherwise, a transform would be applied to its own output. */
+function readBack(value: unknown, validate: Validate): string | [unknown] {
+  const written = ANYTHING.stringify(value);
+  const result = validate(ANYTHING.parse(written));
+  if (typeof result === "string") return result;
+  const read = ANYTHING.stringify(result[0]);
+  const isSame = read === written || isEqual(ANYTHING.parse(read), ANYTHING.parse(written));
+  return isSame
+    ? result
+    : "the schema would change the value when it is read back: write it with a schema that does not";
+}
+
+/** Compares JSON values, regardless of the order of their fields. */
+function isEqual(one: unknown, other: unknown): boolean {
+  if (typeof one !== "object" || typeof other !== "object" || one === null || other === null) return one === other;
+  const [fields, others] = [Object.entries(one), new Map(Object.entries(other))];
+  return (
+    Array.isArray(one) === Array.isArray(other) &&
+    fields.length === others.size &&
+    fields.every(([name, field]) => isEqual(field, others.get(name)))
+  );
+}
 
 function describeIssue({ path = [], message }: StandardIssue): string {
   const pointer = path.map((step) => `/${String(typeof step === "object" ? step.key : step)}`).join("");

@@ -1,6 +1,7 @@
 // The build's generated files and errors.
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -11,7 +12,8 @@ import { ROOT } from "./cluster.js";
 
 const project = mkdtempSync(join(tmpdir(), "seachange-build-"));
 mkdirSync(join(project, "node_modules"));
-symlinkSync(join(ROOT, "console/node_modules/esbuild"), join(project, "node_modules/esbuild"));
+for (const name of ["esbuild", "zod"])
+  symlinkSync(join(ROOT, "console/node_modules", name), join(project, "node_modules", name));
 after(() => rmSync(project, { recursive: true }));
 
 /** Builds an application from one line of code, which is line 2 of its file, and the fields of its declaration. */
@@ -58,6 +60,36 @@ test("invalid declarations are rejected", () => {
   fails("", 'streams: [stream("b.events", s.json())]', /b\.events/);
   fails("", 'config: [config("c", s.json(), [null])]', /value c contains null/);
   fails("const big = new Uint8Array(5 << 20).fill(1); globalThis.big = big;", "", /exceeds the limit/);
+});
+
+test("license comments are written beside the module", () => {
+  const main = join(ROOT, "sdk/typescript/src/build/main.ts");
+  const file = join(project, "a.LEGAL.txt");
+  const run = (code: string) => {
+    build(code);
+    execFileSync(process.execPath, [...process.execArgv, main, "app.ts"], { cwd: project });
+  };
+  writeFileSync(join(project, "node_modules/licensed.js"), "/*! Copyright Ada */ globalThis.licensed = true;");
+  run('import "licensed";');
+  assert.match(readFileSync(file, "utf8"), /Copyright Ada/);
+  run("");
+  assert.equal(existsSync(file), false);
+});
+
+test("large float remains a float in the manifest", () => {
+  assert.match(build("", 'config: [config("c", s.json(), 1e20)]').get("manifest.toml") ?? "", /c = 1e\+20/);
+});
+
+test("references are resolved in their own schema", () => {
+  const files = build(
+    'import * as z from "zod"; const Tree = z.object({ get default() { return z.array(Tree); } });',
+    `tables: [table("t", s.object({ "a/b": s.array(s.standard(Tree).nullable()) }))],
+     commands: [resultHandler("paid", { context: s.record(s.union(s.string(), s.standard(Tree))), run() {} })]`,
+  );
+  const schemas = files.get("client-schemas.json") ?? "";
+  assert.match(schemas, /"\$ref": "#\/properties\/a~1b\/items\/anyOf\/0"/);
+  assert.deepEqual(JSON.parse(schemas).tables.t.$defs, {});
+  assert.match(files.get("manifest.toml") ?? "", /"\$ref" = "#\/properties\/context\/additionalProperties\/anyOf\/1"/);
 });
 
 test("manifest omits what is unused", () => {

@@ -124,6 +124,81 @@ test("misuse of the host is a trap", () => {
   }
 });
 
+test("invalid keys, times and sizes are traps", () => {
+  const host = start("shop");
+  for (const code of [
+    'results.put("", 1)',
+    'results.expire("", 1)',
+    'results.keep("")',
+    'results.putUntil("a", 1, -1)',
+    'context.schedule("", 1, wake)',
+    'context.schedule("a", -1, wake)',
+    'context.cancel("")',
+    'context.call("", { endpoint: "payments" })',
+    'context.cancelCall("")',
+    'const text = "x".repeat(1e6); for (let i = 0; i < 17; i++) results.put("a", text)',
+  ]) {
+    assert.throws(() => host.apply(shop.execute, code), { name: "Trap", message: /a key must|negative|16 MiB/ }, code);
+  }
+  host.apply(shop.execute, 'results.delete(""); results.delete("k".repeat(1025))');
+});
+
+test("conversion depends only on its row", () => {
+  for (const code of ["Date.now()", "Math.random()", "crypto.randomUUID()", 'results.get("a")']) {
+    const host = start("shop");
+    host.put(shop.rates, code, { n: 1 });
+    assert.throws(() => host.migrate(shop.rates, 1, 2), { name: "Trap", message: /conversion cannot use/ }, code);
+  }
+});
+
+test("timer can omit an optional payload", () => {
+  const host = start("shop");
+  host.apply(shop.execute, 'context.schedule("a", 0, wake, undefined)');
+  assert.deepEqual(host.advance(0), []);
+  assert.equal(host.get(shop.results, "woken"), true);
+});
+
+test("invalid calls are traps", () => {
+  const host = start("shop");
+  const call = (fields: string) => host.apply(shop.execute, `context.call("a", { endpoint: "payments", ${fields} })`);
+  const paths = ["/..%2fa", "/a%5c..%5cb", "/%252e%252e/", "/..;x/", "/..%00", "/%2525252525252e", "?".repeat(8193)];
+  const names = ["Host", "Idempotency-Key", "proxy-authorization", "X_Forwarded_Host", "a:b", "", "a".repeat(65)];
+  const many = 'Array.from({ length: 33 }, (_, i) => "h" + i)';
+  for (const fields of [
+    ...paths.map((path) => `path: "${path}"`),
+    ...names.map((name) => `headers: { "${name}": "a" }`),
+    ...["0", "1.5", "2592000001"].map((ms) => `withinMs: ${ms}`),
+    'headers: { a: "é" }',
+    'headers: { a: "1", A: "2" }',
+    'headers: { a: "b".repeat(8192) }',
+    `headers: Object.fromEntries(${many}.map((name) => [name, ""]))`,
+    `responseHeaders: ${many}`,
+    'responseHeaders: ["a b"]',
+    'method: "CONNECT"',
+    'json: null, body: ""',
+    "atMostOnce: 1",
+    "then: { ...wake, context: s.json() }, context: 1",
+    "then: { ...received, version: 2 }, context: 1",
+  ]) {
+    assert.throws(() => call(fields), { name: "Trap", message: /call is invalid/ }, fields);
+  }
+  call('path: "/100%25/..d/...?next=../x", headers: { a: "b".repeat(8191) }, withinMs: 2592000000');
+  assert.equal(host.calls().length, 1);
+});
+
+test("responses are delivered as on a node", () => {
+  const host = start("shop");
+  const fields = 'endpoint: "payments", responseHeaders: ["Location"], then: received, context: 1';
+  host.apply(shop.execute, `context.call("a", { ${fields} }); context.call("b", { ${fields}, atMostOnce: true })`);
+  for (const status of [408, 429, 503]) assert.throws(() => host.respond("a", { status }), /retries/);
+  host.respond("a", { status: 302, headers: { LOCATION: "/b", etag: "1" }, body: "x".repeat(2 << 20) });
+  assert.deepEqual(host.get(shop.results, "a"), { headers: { location: "/b" }, truncated: true });
+  host.respond("b", { status: 503 });
+  host.apply(shop.notify, new Uint8Array());
+  host.giveUp("notify", "cancelled");
+  assert.deepEqual(host.calls(), []);
+});
+
 test("call result reaches its handler once", () => {
   const host = start("shop");
   const order = 2n ** 62n + 1n;

@@ -130,6 +130,13 @@ test("timers, expiry, blobs and configuration work", async () => {
   assert.deepEqual(query("by-key", { prefix: "old" }), []);
 });
 
+test("value can have 128 levels", async () => {
+  const json = `${'{"a":'.repeat(128)}1e+100${"}".repeat(128)}`;
+  const code = `values.put("deep", s.json().parse('${json}')), values.put("deep", values.get("deep"))`;
+  assert.equal((await evaluate(code)).outcome, "applied");
+  assert.equal(cluster.run("get", "fixture", "values", "deep").trim(), json);
+});
+
 test("generated client is typed", () => {
   const library = join(cluster.directory, "library");
   assert.match(

@@ -28,6 +28,9 @@ test("valid JSON is rewritten exactly", () => {
     ["s.integer()", "-9007199254740991"],
     ["s.array(s.int64())", "[9223372036854775807,-9223372036854775808,2147483648,-2147483648,0]"],
     ["s.number()", "100000000000000000000"],
+    ["s.json()", "[1e18,-9007199254740992.0,-0.0,-0]", "[1e+18,-9.007199254740992e+15,-0.0,-0.0]"],
+    ["s.union(s.bigint(), s.number())", "1e+18"],
+    ["s.integer()", "-0", "0"],
     ["s.record(s.boolean().nullable())", '{"a":true,"b":null}'],
     [
       "s.object({ a: s.integer(), b: s.string().optional(), c: s.enum([1, 2]) })",
@@ -169,6 +172,10 @@ test("globals behave as in Node.js", () => {
     "new TextDecoder().decode(Uint8Array.of(0xef, 0xbb, 0xbf, 0x61, 0xff, 0xc3, 0xa9))",
     "((decoder) => [0xf0, 0x9f, 0x98, 0x80, 0x61].map((byte) => decoder.decode(Uint8Array.of(byte), { stream: true })))(new TextDecoder())",
     '(() => { try { new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.of(0xff)) } catch (error) { return error.name } })()',
+    "[[0xed, 0xa0, 0xbd, 0xed, 0xb8, 0x80], [0xe2, 0x82, 0x41], [0xc0, 0x80], [0xf0, 0x80, 0x80, 0x41], [0xf4, 0x90], [0xf0, 0x9f, 0x98]]" +
+      ".map((bytes) => new TextDecoder().decode(Uint8Array.from(bytes)))",
+    "((decoder) => [0xff, 0xe0, 0x80, 0xed, 0x9f, 0xbf].map((byte) => decoder.decode(Uint8Array.of(byte), { stream: true })))(new TextDecoder())",
+    '((error) => [error instanceof TypeError, error.message, error.cause, Object.keys(error)])(structuredClone(new TypeError("a", { cause: [1] })))',
     '[btoa("ÿa"), atob("/2E=")]',
     "((a) => (a.self = a, ((b) => [b !== a, b.self === b, [...b.map], b.date.getTime(), [...b.bytes]])(structuredClone(a))))" +
       "({ map: new Map([[1, { x: 2 }]]), date: new Date(5), bytes: Uint16Array.of(1, 2, 3).subarray(1) })",

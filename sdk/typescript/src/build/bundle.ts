@@ -35,8 +35,8 @@ function explainBuiltIn(message: Message): Message {
   return { ...message, text, notes: [{ text: remedy }] };
 }
 
-/** Returns the script, and its source map in the runtime's format. */
-export function bundle(project: string, entry: string): { script: string; sourceMap: Uint8Array } {
+/** Returns the script, its source map in the runtime's format, and the license comments that the script omits. */
+export function bundle(project: string, entry: string): { script: string; sourceMap: Uint8Array; licenses: string } {
   const esbuild = loadEsbuild(project);
   const contents = `
     import ${JSON.stringify(join(SOURCES, "guest/globals.ts"))};
@@ -55,7 +55,7 @@ export function bundle(project: string, entry: string): { script: string; source
       format: "iife",
       target: "es2022",
       define: { "process.env.NODE_ENV": '"production"', global: "globalThis" },
-      legalComments: "none",
+      legalComments: "external",
       sourcemap: "external",
       sourcesContent: false,
       outfile: "bundle.js",
@@ -70,5 +70,9 @@ export function bundle(project: string, entry: string): { script: string; source
   const output = (suffix: string) => files.find(({ path }) => path.endsWith(suffix))?.text ?? "";
   const isHidden = (source: string) =>
     source === "<stdin>" || resolve(project, source).startsWith(resolve(SOURCES) + sep);
-  return { script: output(".js"), sourceMap: encodeSourceMap(output(".js.map"), isHidden) };
+  return {
+    script: output(".js"),
+    sourceMap: encodeSourceMap(output(".js.map"), isHidden),
+    licenses: output(".LEGAL.txt"),
+  };
 }

@@ -11,12 +11,21 @@ export function parseJson(text: string): unknown {
   return JSON.parse(marked, (_, value: unknown) => (isMarked(value) ? BigInt(value.slice(marker.length)) : value));
 }
 
-/** Like `JSON.stringify`, but writes a `bigint` as a number. */
+/** Returns a number as text that is not read as an integer if the number is −0 or outside the safe range. */
+export function numberText(value: number): string {
+  if (Object.is(value, -0)) return "-0.0";
+  return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
+}
+
+/** Like `JSON.stringify`, but writes numbers and `bigint`s so that `parseJson` returns the same value. */
 export function stringifyJson(value: unknown, indent?: number): string {
-  const write = (marker: string) =>
-    JSON.stringify(value, (_, item: unknown) => (typeof item === "bigint" ? `${marker}${item}` : item), indent);
+  const mark = (marker: string, item: unknown) => {
+    if (typeof item === "bigint") return `${marker}${item}`;
+    return Number.isInteger(item) ? `${marker}${numberText(item as number)}` : item;
+  };
+  const write = (marker: string) => JSON.stringify(value, (_, item: unknown) => mark(marker, item), indent);
   const marker = unusedMarker(write(""));
-  return write(marker).replace(new RegExp(`"${marker}(-?\\d+)"`, "g"), "$1");
+  return write(marker).replace(new RegExp(`"${marker}([^"]+)"`, "g"), "$1");
 }
 
 function unusedMarker(text: string): string {

@@ -1,5 +1,5 @@
 // Builds the application in the current directory. Usage: tsx main.ts [ENTRY_FILE [OUTPUT_DIRECTORY]]
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 import { BuildError } from "./error.js";
@@ -13,12 +13,15 @@ function build(entry = DEFAULT_ENTRY, directory = "."): void {
       `The build would replace ${manifest}, which it did not generate. Move its contents to ${entry}, and delete it.`,
     );
   }
-  const { module, description, log, stateBytes } = buildModule(".", entry);
+  const { module, description, log, stateBytes, licenses } = buildModule(".", entry);
   const files = generateFiles(description);
   for (const line of log) console.log(line);
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, `${description.name}.wasm`), module);
   for (const [name, text] of files) writeFileSync(join(directory, name), text);
+  const licenseFile = join(directory, `${description.name}.LEGAL.txt`);
+  if (licenses) writeFileSync(licenseFile, licenses);
+  else rmSync(licenseFile, { force: true });
   const size = (bytes: number) => `${Math.round(bytes / 1024)} KiB`;
   console.log(`${description.name}.wasm has ${size(module.length)}, and resets ${size(stateBytes)} before each call`);
 }

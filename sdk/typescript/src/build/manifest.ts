@@ -1,5 +1,6 @@
 // Generates the files that accompany a module. They omit defaults, so that earlier releases accept as much as possible.
 import type { Description } from "../guest/describe.js";
+import type { JsonSchema } from "../schema.js";
 import { BuildError } from "./error.js";
 import { stringifyJson } from "./json.js";
 import { fitsToml, Sections, toToml } from "./toml.js";
@@ -101,15 +102,25 @@ function manifest(app: Description, files: Map<string, string>): string {
   });
 }
 
+/** In client-schemas.json, a reference is resolved in the whole file, unless its schema has `$defs`. */
+function selfContained(schema: JsonSchema = {}): JsonSchema {
+  return stringifyJson(schema).includes('"$ref":') ? { $defs: {}, ...schema } : schema;
+}
+
 /** Returns the schemas from which `seachange app client` derives the types of replies, queries, rows and events. */
 function clientSchemas(app: Description): object {
   return {
     commands: Object.fromEntries(
-      byName(app.commands).map(([name, versions]) => [name, { reply: versions.at(-1)?.reply }]),
+      byName(app.commands).map(([name, versions]) => [name, { reply: selfContained(versions.at(-1)?.reply) }]),
     ),
-    queries: Object.fromEntries(app.queries.map(({ name, payload, reply }) => [name, { payload, reply }])),
-    tables: Object.fromEntries(app.tables.map(({ name, schema }) => [name, schema])),
-    streams: Object.fromEntries(app.streams.map(({ name, schema }) => [name, schema])),
+    queries: Object.fromEntries(
+      app.queries.map(({ name, payload, reply }) => [
+        name,
+        { payload: selfContained(payload), reply: selfContained(reply) },
+      ]),
+    ),
+    tables: Object.fromEntries(app.tables.map(({ name, schema }) => [name, selfContained(schema)])),
+    streams: Object.fromEntries(app.streams.map(({ name, schema }) => [name, selfContained(schema)])),
   };
 }
 

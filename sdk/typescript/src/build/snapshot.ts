@@ -20,6 +20,8 @@ export interface Built {
   log: string[];
   /** The number of bytes that the module resets before every call. */
   stateBytes: number;
+  /** The license comments of the bundled sources. */
+  licenses: string;
 }
 
 function start(runtime: CompiledModule): Instance {
@@ -36,7 +38,7 @@ function stage(instance: Instance, bytes: Uint8Array): number {
   return address;
 }
 
-function snapshot(script: Uint8Array, sourceMap: Uint8Array): Built {
+function snapshot(script: Uint8Array, sourceMap: Uint8Array): Omit<Built, "licenses"> {
   const runtime = readFileSync(new URL("../../runtime/runtime.wasm", import.meta.url));
   const compiled = compile(runtime);
   const compiler = start(compiled);
@@ -59,7 +61,7 @@ function snapshot(script: Uint8Array, sourceMap: Uint8Array): Built {
 
 /** Builds the application whose entry file, relative to the project's directory, exports it. */
 export function buildModule(project: string, entry: string): Built {
-  const { script, sourceMap } = bundle(realpathSync(project), entry);
+  const { script, sourceMap, licenses } = bundle(realpathSync(project), entry);
   let built;
   try {
     built = snapshot(Buffer.from(script), sourceMap);
@@ -74,5 +76,5 @@ export function buildModule(project: string, entry: string): Built {
         "Import fewer packages, and move large constants into a table.",
     );
   }
-  return built;
+  return { ...built, licenses };
 }

@@ -1,4 +1,5 @@
 // Writes the subset of TOML that manifests need.
+import { numberText } from "./json.js";
 
 type Table = Record<string, unknown>;
 
@@ -18,6 +19,7 @@ export function fitsToml(value: unknown): boolean {
 
 function inline(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value).replaceAll("\x7f", "\\u007f");
+  if (typeof value === "number") return numberText(value);
   if (Array.isArray(value)) return `[${value.map(inline).join(", ")}]`;
   if (typeof value !== "object" || value === null) return String(value);
   const fields = defined(value).map(([name, field]) => `${key(name)} = ${inline(field)}`);

@@ -1,5 +1,7 @@
 type ViewConstructor = new (buffer: ArrayBuffer, offset: number, length: number) => object;
 
+const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
+
 export function structuredClone<T>(value: T): T {
   return clone(value, new Map()) as T;
 }
@@ -21,6 +23,11 @@ function clone(value: unknown, copies: Map<object, object>): unknown {
     for (const [key, item] of value) (copy as typeof value).set(clone(key, copies), clone(item, copies));
   } else if (value instanceof Set) {
     for (const item of value) (copy as typeof value).add(clone(item, copies));
+  } else if (value instanceof Error) {
+    for (const name of ["stack", "cause"] as const) {
+      if (name in value)
+        Object.defineProperty(copy, name, { value: clone(value[name], copies), writable: true, configurable: true });
+    }
   } else if (!ArrayBuffer.isView(value) && !(value instanceof String)) {
     for (const [name, item] of Object.entries(value)) {
       Object.defineProperty(copy, name, {
@@ -42,7 +49,8 @@ function shallowCopy(value: object, copies: Map<object, object>): object {
   if (value instanceof Date) return new Date(value.getTime());
   if (value instanceof RegExp) return new RegExp(value);
   if (value instanceof ArrayBuffer) return value.slice(0);
-  if (value instanceof Error) return Object.assign(new Error(value.message), { name: value.name });
+  if (value instanceof DOMException) return new DOMException(value.message, value.name);
+  if (value instanceof Error) return new (ERRORS.find(({ name }) => name === value.name) ?? Error)(value.message);
   if (value instanceof Number || value instanceof String || value instanceof Boolean)
     return Object(value.valueOf()) as object;
   if (!ArrayBuffer.isView(value)) return {};

@@ -48,7 +48,7 @@ export class TextDecoder {
     if (text === undefined) throw new TypeError("The data is not valid UTF-8.");
     const hasMark = !this.ignoreBOM && !this.#hasStarted && text.startsWith("\ufeff");
     this.#hasStarted = stream && (this.#hasStarted || length > 0);
-    return wellFormed(hasMark ? text.slice(1) : text);
+    return hasMark ? text.slice(1) : text;
   }
 }
 
@@ -56,8 +56,11 @@ export class TextDecoder {
 function completeLength(bytes: Uint8Array): number {
   for (let back = 1; back <= 3; back++) {
     const byte = bytes[bytes.length - back] ?? 0;
+    if ((byte & 0xc0) === 0x80) continue;
     // The number of leading ones in a character's first byte is its length.
-    if ((byte & 0xc0) !== 0x80) return Math.clz32(~byte << 24) > back ? bytes.length - back : bytes.length;
+    const isShort = byte >= 0xc2 && byte <= 0xf4 && Math.clz32(~byte << 24) > back;
+    // If further bytes can complete the character, it is decoded as only one replacement character.
+    return isShort && native.fromUtf8(bytes.subarray(-back), false)?.length === 1 ? bytes.length - back : bytes.length;
   }
   return bytes.length;
 }

@@ -5,7 +5,7 @@ import { Refusal } from "../refusal.js";
 import type { Json } from "../schema.js";
 import { scanIndex } from "./indexes.js";
 import { expiryOf, type Store } from "./store.js";
-import { fieldsOf } from "./values.js";
+import { fieldsOf, isRecord } from "./values.js";
 
 /** The length of an absent key or bound. */
 const ABSENT = -1;
@@ -13,7 +13,34 @@ const KEY_BYTES_MAX = 1 << 10;
 const DOCUMENT_BYTES_MAX = 1 << 20;
 /** A host may return fewer rows than a scan requests. This small limit makes tests cover several pages. */
 const PAGE_ROWS_MAX = 7;
+const EFFECTS_BYTES_MAX = 16 << 20;
+
+// The rules for calls are those of crates/machine/src/calls/model.
+const METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
 const CALL_PATH = /^(?:$|\?|\/(?!\/))[\w\-.~!$&'()*+,;=:@/?%[\]]*$/;
+const DOT_SEGMENT = /[/\\]\.\.?(?:$|[/\\;?#\0- ])/;
+const PATH_BYTES_MAX = 8 << 10;
+const PATH_DECODINGS_MAX = 4;
+const HEADER_NAME = /^[\w!#$%&'*+\-.^`|~]{1,64}$/;
+const RESERVED_HEADER =
+  /^(?:connection|content-length|expect|forwarded|host|idempotency-key|keep-alive|te|trailer|transfer-encoding|upgrade|x-original-url|x-rewrite-url|proxy-.*|x-forwarded-.*)$/i;
+const HEADERS_MAX = 32;
+const HEADER_BYTES_MAX = 8 << 10;
+const WITHIN_MS_MAX = 30 * 24 * 3_600_000;
+
+/** A row of the table `/calls`. */
+export interface CallRow {
+  endpoint: string;
+  method?: string;
+  path?: string;
+  headers?: Record<string, string>;
+  then?: string;
+  version?: number;
+  context?: Json;
+  within_ms?: number;
+  at_most_once?: boolean;
+  response_headers?: string[];
+}
 
 /** The log entry in which a call runs. */
 export interface Entry {
@@ -31,6 +58,7 @@ export class Guest {
   #entry: Entry = { timeMs: 0, index: 0n };
   #canWrite = false;
   #random = 0n;
+  #effectBytes = 0;
 
   constructor(module: CompiledModule, app: Description, store: Store) {
     [this.#module, this.#app, this.#store] = [module, app, store];
@@ -40,6 +68,7 @@ export class Guest {
   /** Calls an export, and returns the reply. Throws a `Refusal` or a `Trap`. */
   call(name: "apply" | "query" | "migrate", input: Buffer, entry: Entry): Buffer {
     [this.#entry, this.#random, this.#canWrite] = [entry, entry.index, name === "apply"];
+    this.#effectBytes = 0;
     const instance = this.#instance;
     let output;
     try {
@@ -101,25 +130,32 @@ export class Guest {
 
   #write(table: string, key: Buffer, document: Buffer | undefined): void {
     if (!this.#canWrite) throw new Trap("only a command can write");
-    if (key.length > KEY_BYTES_MAX) throw new Trap("the key exceeds 1 KiB");
-    if (document && document.length > DOCUMENT_BYTES_MAX) throw new Trap("the document exceeds 1 MiB");
-    if (document && table === "/timers") this.#checkCommand(fieldsOf(document)["command"]);
-    if (document && table === "/calls") this.#checkCall(fieldsOf(document));
+    // Deleting a row accepts any key. Cancelling a timer, a call or an expiry time does not.
+    if ((document || table.startsWith("/")) && (key.length === 0 || key.length > KEY_BYTES_MAX))
+      throw new Trap(`a key must have 1 to ${KEY_BYTES_MAX} bytes, but this one has ${key.length}`);
+    if (document) this.#checkDocument(table, document);
+    this.#charge(key.length + (document?.length ?? 0));
     this.#store.set(this.#declared(table), key, document);
   }
 
-  #checkCommand(command: unknown): void {
-    if (this.#app.commands.some(({ name }) => name === command)) return;
-    throw new Trap(`the command ${String(command)} is not listed in the application's commands`);
+  #checkDocument(table: string, document: Buffer): void {
+    if (document.length > DOCUMENT_BYTES_MAX) throw new Trap("the document exceeds 1 MiB");
+    if (table === "/calls") {
+      const problem = findCallProblem(this.#app, fieldsOf(document));
+      if (problem !== undefined) throw new Trap(`the call is invalid: ${problem}`);
+    } else if (table === "/timers") {
+      const { command, at_ms } = fieldsOf(document);
+      if (!this.#app.commands.some(({ name }) => name === command))
+        throw new Trap(`the command ${String(command)} is not listed in the application's commands`);
+      if (Number(at_ms) < 0) throw new Trap("the time of a timer must not be negative");
+    } else if (table.startsWith(expiryOf("")) && Number(document.toString()) < 0) {
+      throw new Trap("an expiry time must not be negative");
+    }
   }
 
-  #checkCall(call: { endpoint?: string; path?: string; then?: string }): void {
-    const { endpoint = "", path = "", then } = call;
-    if (!this.#app.endpoints.includes(endpoint))
-      throw new Trap(`the endpoint ${endpoint} is not listed in the application's endpoints`);
-    if (!CALL_PATH.test(path) || /^[^?]*\/(?:\.|%2e){1,2}(?:$|[/?])/i.test(path))
-      throw new Trap(`the call's path ${path} is invalid`);
-    if (then !== undefined) this.#checkCommand(then);
+  #charge(bytes: number): void {
+    this.#effectBytes += bytes;
+    if (this.#effectBytes > EFFECTS_BYTES_MAX) throw new Trap("the command's writes and events exceed 16 MiB");
   }
 
   #emit(stream: string, key: Buffer | null, value: Buffer): void {
@@ -127,6 +163,7 @@ export class Guest {
     if (!this.#app.streams.some(({ name }) => name === stream))
       throw new Trap(`the stream ${stream} is not listed in the application's streams`);
     if (value.length + (key?.length ?? 0) > DOCUMENT_BYTES_MAX) throw new Trap("the event exceeds 1 MiB");
+    this.#charge(value.length + (key?.length ?? 0));
     this.#store.emit({ stream, key, value });
   }
 
@@ -157,6 +194,54 @@ export class Guest {
     bits = BigInt.asUintN(64, (bits ^ (bits >> 27n)) * 0x94d049bb133111ebn);
     return bits ^ (bits >> 31n);
   }
+}
+
+/** Returns why a node would reject a call, or `undefined` if the call is valid. */
+function findCallProblem(app: Description, call: Partial<CallRow>): string | undefined {
+  const { endpoint = "", method = "POST", path = "", headers = {}, then, version } = call;
+  const { within_ms = 1, at_most_once = false, response_headers = [] } = call;
+  if (!app.endpoints.includes(endpoint)) return `the endpoint ${endpoint} is not listed in the application's endpoints`;
+  if (!METHODS.includes(method)) return `the method must be one of ${METHODS.join(", ")}`;
+  if (!isValidPath(path)) return "the path must start with / or ?, be percent-encoded, and have no . or .. segment";
+  if ("json" in call && ("body" in call || "body_base64" in call)) return "only one of json and body may be set";
+  if (!Number.isInteger(within_ms) || within_ms < 1 || within_ms > WITHIN_MS_MAX)
+    return `withinMs must be an integer from 1 to ${WITHIN_MS_MAX}`;
+  if (typeof at_most_once !== "boolean") return "atMostOnce must be true or false";
+  const isName = (name: unknown) => typeof name === "string" && HEADER_NAME.test(name);
+  if (!Array.isArray(response_headers) || response_headers.length > HEADERS_MAX || !response_headers.every(isName))
+    return `responseHeaders must have at most ${HEADERS_MAX} header names`;
+  const handler = app.commands.find((command) => command.name === then && command.version === version);
+  if (then !== undefined && !handler?.internal)
+    return `the command ${then} must be internal, and listed in the application's commands`;
+  return findHeaderProblem(headers);
+}
+
+function isValidPath(path: string): boolean {
+  if (typeof path !== "string" || path.length > PATH_BYTES_MAX || !CALL_PATH.test(path)) return false;
+  let decoded = path.replace(/\?.*/, "");
+  // Each proxy may decode the path once.
+  for (let round = 0; round <= PATH_DECODINGS_MAX && !DOT_SEGMENT.test(decoded); round++) {
+    const next = decoded.replace(/%([\da-f]{2})/gi, (_, digits: string) => String.fromCharCode(parseInt(digits, 16)));
+    if (next === decoded) return true;
+    decoded = next;
+  }
+  return false;
+}
+
+function findHeaderProblem(headers: unknown): string | undefined {
+  if (!isRecord(headers)) return "the headers must be an object";
+  const names = new Set<string>();
+  let bytes = 0;
+  for (const [name, value] of Object.entries(headers)) {
+    if (!HEADER_NAME.test(name)) return "a header name must be an HTTP token of at most 64 bytes";
+    if (RESERVED_HEADER.test(name.replaceAll("_", "-"))) return `a call cannot set the header ${name}`;
+    if (typeof value !== "string" || /[^ -~]/.test(value)) return `the header ${name} must be printable ASCII`;
+    if (names.has(name.toLowerCase())) return `the header ${name} is repeated`;
+    names.add(name.toLowerCase());
+    bytes += name.length + value.length;
+  }
+  const fits = names.size <= HEADERS_MAX && bytes <= HEADER_BYTES_MAX;
+  return fits ? undefined : `a call is limited to ${HEADERS_MAX} headers with ${HEADER_BYTES_MAX} bytes`;
 }
 
 /** Returns a little-endian integer of the given size in bytes. */

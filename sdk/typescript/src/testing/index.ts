@@ -16,7 +16,7 @@ import { Refusal } from "../refusal.js";
 import type { Json } from "../schema.js";
 import type { Stream } from "../stream.js";
 import type { Table } from "../table.js";
-import { Guest, littleEndian, withLength } from "./guest.js";
+import { Guest, littleEndian, withLength, type CallRow } from "./guest.js";
 import { hasDuplicate } from "./indexes.js";
 import { expiryOf, Store } from "./store.js";
 import { bytesOf, decode, encode, fieldsOf } from "./values.js";
@@ -46,6 +46,7 @@ export interface Response {
 }
 
 const CHUNK_BYTES = 256 << 10;
+const RESPONSE_BYTES_MAX = 1 << 20;
 
 /** The modules that this process has built, by the path of their entry file. */
 const builds = new Map<string, { module: CompiledModule; app: Description }>();
@@ -194,25 +195,41 @@ export class MemoryHost {
 
   /** Ends a call with a response, and runs its result handler. If the handler fails, the call remains. */
   respond(key: string, { status, headers = {}, json, body = "" }: Response): void {
-    const bytes = json === undefined ? bytesOf(body) : encode(json);
+    const call = this.#findCall(key);
+    if (!call.at_most_once && (status === 408 || status === 429 || status >= 500)) {
+      throw new Error(`A node retries the status ${status}, so it does not end the call. Use giveUp instead.`);
+    }
+    const whole = json === undefined ? bytesOf(body) : encode(json);
+    const bytes = whole.subarray(0, RESPONSE_BYTES_MAX);
     const isText = Buffer.from(bytes.toString()).equals(bytes);
-    const all = json === undefined ? headers : { "content-type": "application/json", ...headers };
     const content = isText ? { body: bytes.toString() } : { body_base64: bytes.toString("base64") };
-    this.#endCall(key, { response: { status, headers: all, ...content } }, status >= 200 && status < 300);
+    const requested = ["content-type", ...(call.response_headers ?? [])].map((name) => name.toLowerCase());
+    const all = json === undefined ? headers : { "content-type": "application/json", ...headers };
+    const returned = Object.entries(all)
+      .map(([name, value]) => [name.toLowerCase(), value] as const)
+      .filter(([name]) => requested.includes(name));
+    const truncated = whole.length > bytes.length || undefined;
+    const response = { status, headers: Object.fromEntries(returned), ...content, truncated };
+    this.#endCall(key, call, { response }, status >= 200 && status < 300);
   }
 
   /** Ends a call without a response, and runs its result handler. */
   giveUp(key: string, reason: "deadline" | "interrupted" | "cancelled" = "deadline"): void {
-    this.#endCall(key, { gave_up: reason }, false);
+    this.#endCall(key, this.#findCall(key), { gave_up: reason }, reason === "cancelled");
   }
 
-  #endCall(key: string, outcome: object, isSuccess: boolean): void {
+  #findCall(key: string): Partial<CallRow> {
     const row = this.#store.get("/calls", Buffer.from(key));
     if (!row) throw new Error(`There is no call with the key ${key}.`);
-    const { then, version, context = null } = fieldsOf(row) as { then?: string; version: number; context?: Json };
-    const id = createHash("sha256").update(key).update(row).digest("hex").slice(0, 32);
+    return fieldsOf(row);
+  }
+
+  /** A call without a result handler remains as failed, unless `needsNoHandler` is set. */
+  #endCall(key: string, call: Partial<CallRow>, outcome: object, needsNoHandler: boolean): void {
+    const { then, version = 1, context = null } = call;
+    const id = createHash("sha256").update(key).update(encode(call)).digest("hex").slice(0, 32);
     this.#at(this.timeMs, true, () => {
-      if (then !== undefined || isSuccess) this.#store.set("/calls", Buffer.from(key), undefined);
+      if (then !== undefined || needsNoHandler) this.#store.set("/calls", Buffer.from(key), undefined);
       if (then !== undefined) this.#apply({ name: then, version }, { key, id, context, ...outcome });
     });
   }

@@ -1,7 +1,7 @@
 // Converts between the values in a test and the bytes that a module reads and writes.
 import { parseJson, stringifyJson } from "../build/json.js";
 import type { Key } from "../native.js";
-import { s, type Schema } from "../schema.js";
+import type { Schema } from "../schema.js";
 
 /** The parts of a JSON Schema that determine whether an integer is a `bigint`. */
 interface Shape {
@@ -33,7 +33,7 @@ function fits(shape: Shape, value: unknown): boolean {
     case "array":
       return Array.isArray(value) && value.every((item) => fits(shape.items ?? {}, item));
     case "object":
-      if (!isRecord(value) || shape.required?.some((name) => !(name in value))) return false;
+      if (!isRecord(value) || shape.required?.some((name) => !Object.hasOwn(value, name))) return false;
       return Object.entries(value).every(([name, field]) => fits(fieldOf(shape, name), field));
     default:
       return typeof value === shape.type;
@@ -60,7 +60,7 @@ function revive(shape: Shape, value: unknown): unknown {
 }
 
 export function decode<T>(schema: Schema<T>, bytes: Buffer): T {
-  if ((schema as Schema<unknown>) === s.bytes()) return new Uint8Array(bytes) as T;
+  if (schema.isBytes && (bytes.length > 0 || !schema.isOptional)) return new Uint8Array(bytes) as T;
   return (bytes.length === 0 ? undefined : revive(schema.toJSON(), parseJson(bytes.toString()))) as T;
 }
 

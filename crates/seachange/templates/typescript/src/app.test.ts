@@ -14,6 +14,13 @@ test("additions are stored and summed", () => {
   assert.deepEqual(host.events(added).at(-1), { key: "clicks", event: { counter: "clicks", by: 1, value: 3 } });
 });
 
+test("invalid names are refused", () => {
+  const host = new MemoryHost();
+  for (const counter of ["", "x".repeat(2000)]) {
+    assert.throws(() => host.apply(add, { counter, by: 1 }), { code: "malformed" });
+  }
+});
+
 test("overflow is refused", () => {
   const host = new MemoryHost();
   host.put(counters, "clicks", { value: Number.MAX_SAFE_INTEGER });

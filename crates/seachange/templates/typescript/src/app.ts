@@ -9,7 +9,8 @@ export const added = stream("{{name}}.added", s.object({ counter: s.string(), by
 
 /** Adds to a counter, and replies with its new value. */
 export const add = command("add", {
-  payload: s.object({ counter: s.string(), by: s.integer() }),
+  // The name becomes a key, which must have 1 to 1,024 bytes. A character has at most four.
+  payload: s.object({ counter: s.string({ minLength: 1, maxLength: 256 }), by: s.integer() }),
   reply: Counter,
   run(_, { counter, by }) {
     const value = (counters.get(counter)?.value ?? 0) + by;
