@@ -66,7 +66,7 @@ fn commands_are_sent_once() {
 fn imported_rows_request_no_calls() {
     let mut pair = with_rows(&["a 1"]);
     let version = pair.target.machine.catalog().active_version("notes").unwrap();
-    let next = version.manifest.version + 1;
+    let next = version.manifest.version.0 + 1;
     let change = pair.target.switch_to_calling(next);
     pair.target.step(change, Step::Finalize);
     pair.target.notes.act = Some(crate::apply::tests::calls::CHARGE);
