@@ -17,15 +17,23 @@ use machine::limits::{CALL_HEADER_BYTES_MAX, CALL_RESPONSE_BYTES_MAX};
 
 use super::Endpoint;
 
+/// The number of headers that a response can have. hyper's default of 100 is too low for a response with many cookies.
+const RESPONSE_HEADERS_MAX: usize = 256;
+
 /// The reason why an attempt has no response. Its message contains neither the URL nor a header.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("cannot connect: {0}")]
     Connect(std::io::Error),
-    #[error("the request failed: {0}")]
+    #[error("the request failed: {}", with_cause(.0))]
     Http(#[from] hyper::Error),
     #[error("the request is invalid: {0}")]
     Invalid(#[from] hyper::http::Error),
+}
+
+/// Returns hyper's message, which names only the step that failed, together with its cause.
+fn with_cause(error: &hyper::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// A complete or truncated response.
@@ -58,7 +66,10 @@ pub(super) struct Connection {
 impl Connection {
     pub async fn open(endpoint: &Endpoint) -> Result<Connection, Error> {
         let stream = endpoint.network.connect(&endpoint.address).await;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream.map_err(Error::Connect)?)).await?;
+        let mut options = http1::Builder::new();
+        // Header names are case-insensitive, but some servers recognize only their usual spelling.
+        options.title_case_headers(true).max_headers(RESPONSE_HEADERS_MAX);
+        let (sender, driver) = options.handshake(TokioIo::new(stream.map_err(Error::Connect)?)).await?;
         // The pending request reports any error of the connection.
         let driver = driver.map(drop).boxed().fuse();
         Ok(Connection { sender, driver })
@@ -92,6 +103,9 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
         .uri(endpoint.target(&call.path))
         .body(Full::new(call.body.clone()))?;
     let headers = request.headers_mut();
+    // RFC 9110 recommends `Host` as the first header. The later insertion retains this position.
+    let host = HeaderValue::try_from(&endpoint.authority)?;
+    headers.insert(header::HOST, host.clone());
     headers.insert(header::USER_AGENT, HeaderValue::from_static("seachange"));
     let secrets = endpoint.headers.as_ref().map(|current| current());
     let secrets = secrets
@@ -104,7 +118,7 @@ fn build(endpoint: &Endpoint, id: CallId, call: &Request) -> Result<hyper::Reque
         value.set_sensitive(true);
         headers.insert(HeaderName::try_from(name)?, value);
     }
-    headers.insert(header::HOST, HeaderValue::try_from(&endpoint.authority)?);
+    headers.insert(header::HOST, host);
     headers.insert("idempotency-key", HeaderValue::try_from(id.to_string())?);
     if !call.body.is_empty() || matches!(call.method, "POST" | "PUT" | "PATCH") {
         headers.insert(header::CONTENT_LENGTH, call.body.len().into());

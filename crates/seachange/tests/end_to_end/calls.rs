@@ -147,7 +147,7 @@ async fn call_is_retried_with_one_key_and_secrets_stay_out_of_the_log() {
             b"paid",
         )),
         ("moved", _) => Some(response(307, &["location: /elsewhere"], b"")),
-        ("large", _) => Some(response(200, &[], &[b'x'; (1 << 20) + 1])),
+        ("large", _) => Some(response(200, &["set-cookie: a=b"; 200], &[b'x'; (1 << 20) + 1])),
         _ => Some(response(429, &[], b"")),
     })
     .await;
