@@ -34,6 +34,9 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
     let request = api.buffer_json(request, "a plan").await?;
     let principal = request.principal();
     let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;
+    if api.cluster.catalog().cluster.level == machine::Level(0) {
+        api.initialized_catalog().await?;
+    }
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;

@@ -339,6 +339,22 @@ impl Api {
         Ok((status.applied, self.cluster.catalog()))
     }
 
+    /// Like [`Api::fresh_catalog`], but waits for a new cluster's first entry. Until then, the catalog has no level.
+    pub(crate) async fn initialized_catalog(&self) -> Result<Arc<Catalog>, ApiError> {
+        let deadline = self.environment.clock.now() + self.limits.hold_max;
+        loop {
+            let (_, catalog) = self.fresh_catalog().await?;
+            if catalog.cluster.level != machine::Level(0) {
+                return Ok(catalog);
+            }
+            if self.environment.clock.now() > deadline {
+                let detail = "the cluster is still initializing, so the request had no effect: retry after a delay";
+                return Err(ApiError::new(Code::Unavailable, detail));
+            }
+            self.environment.sleep(limits::REROUTE_PAUSE).await;
+        }
+    }
+
     /// Runs an operation that needs the leader's confirmation, retrying with backoff until the deadline while no leader
     /// can confirm it.
     async fn retry_until_confirmed<'a, T>(

@@ -166,16 +166,7 @@ pub(super) async fn change(
 ) -> Result<Changed, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
-        let (_, catalog) = api.fresh_catalog().await?;
-        if catalog.cluster.level == Level(0) {
-            // A new cluster briefly has a leader but not yet its first entry, which sets the level.
-            if api.environment.clock.now() > deadline {
-                let detail = "the cluster is still initializing, so the request had no effect: retry after a delay";
-                return Err(ApiError::new(Code::Unavailable, detail));
-            }
-            api.environment.sleep(REROUTE_PAUSE).await;
-            continue;
-        }
+        let catalog = api.initialized_catalog().await?;
         if let Some((id, ..)) = catalog.running_change(APPLICATION) {
             if index_violation(api, context, &catalog, id).is_some() {
                 // The change is blocked by documents, and the request that planned it is no longer waiting to abort
