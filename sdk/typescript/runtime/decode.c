@@ -170,8 +170,10 @@ static JSValue read_union(Reader *reader, const Schema *schema) {
         if (!JS_IsException(value) || !take_mismatch(NULL))
             return value;
         reader->at = start;
-        if (reader->nesting == 0 && reader->unknown)
+        if (reader->nesting == 0 && reader->unknown) {
             reader->unknown->text.length = 0;
+            reader->unknown->schema = NULL;
+        }
     }
     return mismatch_kind(KIND_UNION);
 }

@@ -125,7 +125,8 @@ static JSValue write_number(Writer *writer, Kind kind, JSValueConst value) {
     const Decimal *stored = may_be_decimal ? decimals_find(&writer->decimals, writer->path, number) : NULL;
     if (stored)
         return write_decimal(writer, kind, stored);
-    if (number == 0 && signbit(number) && kind != KIND_INTEGER) {
+    // In untyped JSON, the reader may expect an integer, so the sign of zero is dropped as by JSON.stringify.
+    if (number == 0 && signbit(number) && kind == KIND_NUMBER) {
         buffer_append_text(writer->out, "-0.0");
         return JS_UNDEFINED;
     }

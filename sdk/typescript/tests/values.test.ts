@@ -21,7 +21,7 @@ function modify(document: string, code: string, rates = "rates"): string | undef
 const [LONG, NEAR_ONE] = ["0.10000000000000000001", "1.00000000000000000001"];
 
 test("untouched numbers keep their value", () => {
-  const numbers = `[0.12345678901234567890123,9007199254740993.0,1e-400,3e-324,-0.0,-${LONG},${NEAR_ONE},1e+18]`;
+  const numbers = `[0.12345678901234567890123,9007199254740993.0,1e-400,3e-324,-${LONG},${NEAR_ONE},1e+18]`;
   const document = (n: number) => `{"n":${n},"rate":${LONG},"extra":{"a":${numbers},"b":0.1,"c":[{"":${LONG}},0.1]}}`;
   for (const code of ["row.n++", "row = { ...structuredClone(row), n: 1 }", 't.delete("a"); row.n++']) {
     assert.equal(modify(document(0), code), document(1), code);
@@ -83,6 +83,10 @@ test("transformed value cannot be written", () => {
     evaluate(`${stable}.stringify({ name: "a", at: new Date(0) })`),
     '{"name":"a","at":"1970-01-01T00:00:00.000Z"}',
   );
+});
+
+test("negative zero keeps its sign only as a float", () => {
+  assert.deepEqual(evaluate("[s.number(), s.integer(), s.json()].map((it) => it.stringify(-0))"), ["-0.0", "0", "0"]);
 });
 
 test("Standard Schema can be optional", () => {
