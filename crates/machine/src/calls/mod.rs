@@ -50,19 +50,6 @@ impl Machine {
         Ok(replace_row(&mut self.position.digest, world.txn, CALL_TABLE, key, row)?)
     }
 
-    /// Deletes the calls that were requested since the queue had the length `sequence`.
-    pub(crate) fn discard_calls_since(&mut self, mut sequence: u64, world: &mut World<'_>) -> Result<(), Stop> {
-        while sequence < self.calls.next_sequence {
-            let page = queue_page(&*world.txn, sequence)?;
-            for Queued { call, .. } in &page.calls {
-                let stored = load(&*world.txn, &call.application, &call.key)?;
-                self.replace_call(&call.key, stored.as_ref(), None, world)?;
-            }
-            sequence = page.end;
-        }
-        Ok(())
-    }
-
     /// Deletes up to `count` calls of one application, or of all, without running their `then` commands. Returns the
     /// number deleted.
     pub(crate) fn delete_calls(

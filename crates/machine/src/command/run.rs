@@ -282,10 +282,14 @@ impl Machine {
         if !is_known && self.catalog.has(Feature::TableUse) {
             self.record_written(&effects.writes);
         }
-        let digest = &mut self.position.digest;
-        effects
-            .writes
-            .take(|table, key, row| replace_row(digest, txn, table, key, row))?;
+        let (digest, is_importing) = (&mut self.position.digest, self.is_importing);
+        effects.writes.take(|table, key, row| {
+            // An imported row is history. Its calls have been sent by the source, or are still pending there.
+            if is_importing && table == crate::calls::model::rows::CALL_TABLE {
+                return Ok(());
+            }
+            replace_row(digest, txn, table, key, row)
+        })?;
         let promised = tables.contract().map(|contract| &contract.events);
         for (position, (key, value)) in effects.events.iter() {
             let stream = &tables.version.manifest.streams[position];

@@ -181,6 +181,7 @@ fields!(Machine {
     catalog_dirty: [],
     deadline: [],
     rehearsing: [],
+    is_importing: [],
     has_incoming_migration: [],
     timer_next: [],
     timer_due: [],

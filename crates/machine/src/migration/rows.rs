@@ -207,10 +207,10 @@ impl Machine {
             version: 1,
             payload,
         };
-        let next_call = self.calls.next_sequence;
-        let outcome = self.run(index, position, &request, world)?.into_stored(&self.catalog);
-        // An imported row is history. Its calls have been sent by the source, or are still pending there.
-        self.discard_calls_since(next_call, world)?;
+        self.is_importing = true;
+        let outcome = self.run(index, position, &request, world);
+        self.is_importing = false;
+        let outcome = outcome?.into_stored(&self.catalog);
         let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);
         Ok(match reply.outcome {

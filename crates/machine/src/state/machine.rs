@@ -83,6 +83,8 @@ pub struct Machine {
     pub(crate) deadline: Option<TimeMs>,
     /// Caches [`Catalog::is_rehearsing`], which is checked for every entry.
     pub(crate) rehearsing: bool,
+    /// Whether the running command imports a row. It is `false` between entries.
+    pub(crate) is_importing: bool,
     /// Caches whether [`Catalog::importing_applications`] returns any application, which is checked for every entry.
     pub(crate) has_incoming_migration: bool,
     /// The due time of the next timer.

@@ -1,6 +1,7 @@
 //! Tests of migrations that send rows to a command.
 
 use super::*;
+use crate::apply::tests::calls::{CHARGE, ONCE};
 
 /// Returns the number of commands that the target has run.
 fn sent(pair: &Pair) -> u64 {
@@ -69,11 +70,12 @@ fn imported_rows_request_no_calls() {
     let next = version.manifest.version.0 + 1;
     let change = pair.target.switch_to_calling(next);
     pair.target.step(change, Step::Finalize);
-    pair.target.notes.act = Some(crate::apply::tests::calls::CHARGE);
+    pair.target.act_once(CHARGE);
+    let live = pair.target.call_ref("a");
+    pair.target.notes.act = Some(|context| CHARGE(context).and_then(|()| ONCE(context)));
     pair.tables[0].command = "put".into();
     pair.migrate(false);
-    assert_eq!(pair.target.machine.calls().next_sequence, 1);
-    assert_eq!(pair.target.call_counts(), (0, 0));
+    assert_eq!((pair.target.call_ref("a"), pair.target.call_counts()), (live, (1, 0)));
 }
 
 #[test]
