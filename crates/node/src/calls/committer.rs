@@ -1,5 +1,6 @@
 //! Proposes the progress of calls, with as many calls in one entry as are waiting.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use environment::channel::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -32,16 +33,23 @@ pub(super) async fn propose(commands: &dyn Commands, updates: Vec<Update>) -> bo
 }
 
 /// Commits results. Each entry is proposed until it is applied, which is safe because apply ignores a second result.
-/// Results that an entry had no time for return to the end of the queue through `requeue`.
+/// Results that an entry had no time for are proposed again, alongside newer ones.
 pub(super) async fn commit_results(
     watch: &StateWatch,
     readers: &Readers,
     commands: &dyn Commands,
-    (requeue, mut queue): (mpsc::UnboundedSender<Ended>, mpsc::UnboundedReceiver<Ended>),
+    mut queue: mpsc::UnboundedReceiver<Ended>,
 ) {
-    while let Some(first) = queue.recv().await {
+    let mut postponed = VecDeque::new();
+    loop {
+        let first = match postponed.pop_front() {
+            Some(first) => Some(first),
+            None => queue.recv().await,
+        };
+        let Some(first) = first else { return };
         let (mut updates, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (update, permit) in std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok())) {
+        let others = std::iter::from_fn(|| next_result(&mut queue, &mut postponed));
+        for (update, permit) in std::iter::once(first).chain(others) {
             if let Step::End { result } = &update.step {
                 bytes += result.bytes();
             }
@@ -58,10 +66,17 @@ pub(super) async fn commit_results(
         }
         let pending = are_pending(readers, &updates).await;
         let ended = updates.into_iter().zip(permits).zip(pending);
-        for (ended, _) in ended.filter(|(_, is_pending)| *is_pending) {
-            requeue.send(ended).ok();
+        for (ended, _) in ended.filter(|(_, is_pending)| *is_pending).rev() {
+            postponed.push_front(ended);
         }
     }
+}
+
+/// Returns a new result, or else a postponed one. A call's first result is final, so it is never overtaken.
+fn next_result(queue: &mut mpsc::UnboundedReceiver<Ended>, postponed: &mut VecDeque<Ended>) -> Option<Ended> {
+    let is_first = |(new, _): &Ended| postponed.iter().all(|(old, _)| old.call.id != new.call.id);
+    let new = std::iter::from_fn(|| queue.try_recv().ok()).find(is_first);
+    new.or_else(|| postponed.pop_front())
 }
 
 /// Returns for each update whether its call may still be pending.
@@ -94,5 +109,34 @@ pub(super) async fn commit_beginnings(commands: &dyn Commands, mut queue: mpsc::
                 done.send(()).ok();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::calls::{CallId, CallResult, GaveUp};
+
+    use super::*;
+
+    #[test]
+    fn postponed_result_is_not_overtaken() {
+        let update = |id, reason| Update {
+            call: CallRef {
+                application: "shop".to_owned(),
+                key: "charge".to_owned(),
+                id: CallId(id),
+            },
+            step: Step::End {
+                result: CallResult::GaveUp { reason },
+            },
+        };
+        let (sender, mut queue) = mpsc::unbounded_channel();
+        let mut postponed = VecDeque::from([(update(1, GaveUp::Deadline), None)]);
+        for id in [1, 2] {
+            sender.send((update(id, GaveUp::Interrupted), None)).unwrap();
+        }
+        let results = std::iter::from_fn(|| next_result(&mut queue, &mut postponed));
+        let results: Vec<Update> = results.map(|(update, _)| update).collect();
+        assert_eq!(results, [update(2, GaveUp::Interrupted), update(1, GaveUp::Deadline)]);
     }
 }

@@ -64,12 +64,11 @@ impl Executor {
         let (jobs, mut due) = mpsc::unbounded_channel();
         let (results, ended) = mpsc::unbounded_channel();
         let (beginnings, beginning) = mpsc::unbounded_channel();
-        let requeue = results.clone();
         let sender = Sender::new(self.watch.environment.clone(), self.calls.clone(), results, beginnings);
         // The schedule limits the number of attempts, and thereby the length of these queues.
         let due = futures::stream::poll_fn(|context| due.poll_recv(context));
         let workers = join4(
-            committer::commit_results(&self.watch, &self.readers, &*self.commands, (requeue, ended)),
+            committer::commit_results(&self.watch, &self.readers, &*self.commands, ended),
             committer::commit_beginnings(&*self.commands, beginning),
             redelivery::run(self.watch.clone(), &self.readers, &*self.commands),
             // Without the box, the compiler cannot prove that the future is `Send`.
