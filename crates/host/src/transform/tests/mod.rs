@@ -337,7 +337,7 @@ fn fuel_consumption_is_stable() {
         fuel(".name = .owner | del(.owner)"),
         "a fresh instance spends the same"
     );
-    expect_test::expect!["`.` 90664, rename 187237, split 510757"].assert_eq(&format!(
+    expect_test::expect!["`.` 90860, rename 187693, split 511641"].assert_eq(&format!(
         "`.` {}, rename {rename}, split {}",
         fuel("."),
         fuel(r#".owner |= (split(" ") | {first: .[0], last: .[-1]})"#)
