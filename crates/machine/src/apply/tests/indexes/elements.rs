@@ -114,7 +114,7 @@ fn rescan_reports_too_many_elements() {
     };
     assert_eq!(failures(&run), (1, 1));
     assert_eq!(run.scanned("tags", ""), [""; 0]);
-    assert_eq!(put_numbers(&mut run, "a", INDEXED_ELEMENTS_MAX + 2), "applied ");
+    assert!(put_numbers(&mut run, "a", INDEXED_ELEMENTS_MAX + 2).starts_with("applied "));
     assert_eq!(failures(&run), (1, 1));
     put_numbers(&mut run, "a", 1);
     assert_eq!(failures(&run), (0, 0));

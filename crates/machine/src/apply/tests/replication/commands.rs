@@ -75,7 +75,9 @@ fn imported_rows_request_no_calls() {
     pair.target.notes.act = Some(|context| CHARGE(context).and_then(|()| ONCE(context)));
     pair.tables[0].command = "put".into();
     pair.migrate(false);
-    assert_eq!((pair.target.call_ref("a"), pair.target.call_counts()), (live, (1, 0)));
+    assert_eq!(pair.target.call_ref("a"), live);
+    assert_eq!(pair.target.stored_call("once"), None);
+    assert_eq!(pair.target.machine.calls().of("notes").pending, 1);
 }
 
 #[test]
