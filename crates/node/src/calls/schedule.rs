@@ -12,14 +12,14 @@ use machine::{CallAttempts, OldestCall, TimeMs};
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// What the leader may do with the calls of one application to one endpoint.
+/// The leader's permission to send the calls of one application to one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
-    /// Nothing, because they are paused, or this cluster does not serve the application.
+    /// The calls wait, because they are paused, or this cluster does not serve the application.
     Held,
-    /// Only give up on them at their deadlines, because this node may not send them.
+    /// This node must not send the calls, and gives up on them at their deadlines.
     Denied,
-    /// Send them, with at most this many requests in progress at the endpoint.
+    /// The calls are sent, with at most this many requests in progress at the endpoint.
     Open(usize),
 }
 

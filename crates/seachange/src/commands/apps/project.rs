@@ -70,7 +70,7 @@ impl Language {
     fn install_dependencies(self, directory: &Path) -> Result<(), CliError> {
         // npm writes this file last, so an interrupted installation is repeated.
         let is_installed = directory.join("node_modules/.package-lock.json").exists();
-        // Other package managers do not write that file, but have lock files of their own.
+        // Other package managers do not write that file, but have their own lock files.
         let uses_npm = !["pnpm-lock.yaml", "yarn.lock", "bun.lock"]
             .map(|name| directory.join(name).exists())
             .contains(&true);

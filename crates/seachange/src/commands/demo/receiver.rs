@@ -1,4 +1,4 @@
-//! A minimal HTTP/1.1 server that stands in for another system in benchmarks, tests and simulations.
+//! A minimal HTTP/1.1 server that simulates another system in benchmarks, tests and simulations.
 
 use std::collections::BTreeMap;
 

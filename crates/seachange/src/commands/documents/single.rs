@@ -151,7 +151,7 @@ impl Precondition {
 impl GetArguments {
     pub(super) async fn run(self, environment: &Environment) -> anyhow::Result<()> {
         #[derive(Serialize)]
-        struct Shown<'a> {
+        struct Fields<'a> {
             id: &'a str,
             etag: &'a str,
             document: &'a RawValue,
@@ -166,7 +166,7 @@ impl GetArguments {
         match (header("content-type") == Some(JSON), self.target.cluster.json) {
             (true, false) => output::line(output::whole_text(&response.body).replace('\r', "")),
             (false, false) => output::bytes(&response.body),
-            (true, true) => output::unescaped_line(&single_line(&serde_json::to_string(&Shown {
+            (true, true) => output::unescaped_line(&single_line(&serde_json::to_string(&Fields {
                 id: &self.target.id,
                 etag: header("etag").unwrap_or_default().trim_matches('"'),
                 document: serde_json::from_slice(&response.body)?,
