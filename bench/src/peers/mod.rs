@@ -1,0 +1,331 @@
+//! `cargo xtask peers`: compares Seachange with etcd and NATS JetStream.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+
+use crate::load::{self, KEYS, Load, Work};
+use crate::processes::{self, processor_seconds};
+use crate::report::{Report, Row, Sample};
+use crate::systems::{self, Cluster, Programs, System};
+use crate::{chart, disk};
+
+/// The number of requests in flight in the failover benchmark.
+const KILLED_IN_FLIGHT: usize = 64;
+/// The duration of the failover benchmark.
+const KILLED_LENGTH: Duration = Duration::from_secs(8);
+/// The time into the failover benchmark at which the leader is killed.
+const KILLED_AFTER: Duration = Duration::from_secs(2);
+/// The number of consumers in the fetch benchmark.
+const CONSUMERS: usize = 8;
+/// The time for which a cluster is left idle before its memory use is measured.
+const IDLE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Path of the Seachange binary
+    #[arg(long)]
+    seachange: PathBuf,
+    /// Package directory of the application that receives the writes
+    #[arg(long)]
+    application: PathBuf,
+    /// Path of the etcd binary
+    #[arg(long)]
+    etcd: PathBuf,
+    /// Path of the NATS server binary
+    #[arg(long)]
+    nats: PathBuf,
+    /// Directory for the servers' data, on the disk to be measured
+    #[arg(long)]
+    place: PathBuf,
+    /// Directory for the results, peers.json and peers.svg
+    #[arg(long)]
+    out: PathBuf,
+    /// Number of rounds; the report shows the medians
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Duration of each measurement in seconds
+    #[arg(long, default_value_t = 4.0)]
+    seconds: f64,
+    /// Numbers of requests in flight
+    #[arg(long, value_delimiter = ',', default_value = "1,64,256,1024")]
+    in_flight: Vec<usize>,
+    /// Value sizes in bytes, including the key
+    #[arg(long, value_delimiter = ',', default_value = "256,4096")]
+    bytes: Vec<usize>,
+    /// Number of values per batch
+    #[arg(long, default_value_t = 100)]
+    batch: usize,
+    /// Number of connections over which the requests are spread
+    #[arg(long, default_value_t = 4)]
+    connections: usize,
+    /// Systems to measure: seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync, nats (default: all)
+    #[arg(long, value_delimiter = ',')]
+    systems: Vec<String>,
+    /// Workloads to run: idle, write, batch, read, fetch, kill (default: all)
+    #[arg(long, value_delimiter = ',')]
+    works: Vec<String>,
+    /// Processors to pin the servers to, in taskset's format (default: all)
+    #[arg(long, default_value = "")]
+    server_cores: String,
+}
+
+pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    std::fs::create_dir_all(&arguments.place)?;
+    std::fs::create_dir_all(&arguments.out)?;
+    let mut report = setting(arguments);
+    for round in 1..=arguments.rounds {
+        eprintln!("round {round} of {}", arguments.rounds);
+        limits(arguments, &mut report)?;
+        for system in systems::ALL {
+            if arguments.measures(system) {
+                measure(arguments, system, &mut report)
+                    .await
+                    .with_context(|| format!("measuring {}", system.name()))?;
+            }
+        }
+        // Save after every round, so that an interrupted run still leaves results.
+        std::fs::write(arguments.out.join("peers.json"), serde_json::to_vec_pretty(&report)?)?;
+    }
+    if let Some(bytes) = arguments.bytes.first() {
+        chart::draw(&report, *bytes, &arguments.out.join("peers.svg"))?;
+    }
+    println!("{}", report.table());
+    for (system, syncs) in &report.syncs {
+        println!("{system}: {syncs}");
+    }
+    Ok(())
+}
+
+impl Arguments {
+    fn measures(&self, system: System) -> bool {
+        self.systems.is_empty() || self.systems.iter().any(|name| name == system.name())
+    }
+
+    fn does(&self, work: &str) -> bool {
+        self.works.is_empty() || self.works.iter().any(|name| name == work)
+    }
+
+    fn length(&self) -> Duration {
+        Duration::from_secs_f64(self.seconds)
+    }
+
+    fn programs(&self) -> Programs {
+        Programs {
+            seachange: self.seachange.clone(),
+            application: self.application.clone(),
+            etcd: self.etcd.clone(),
+            nats: self.nats.clone(),
+            server_cores: self.server_cores.clone(),
+        }
+    }
+}
+
+fn setting(arguments: &Arguments) -> Report {
+    let mut report = Report::default();
+    let mut set = |what: &str, is: String| report.setting.insert(what.to_owned(), is);
+    let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = cpu
+        .lines()
+        .find_map(|line| line.strip_prefix("model name"))
+        .unwrap_or_default();
+    set("processor", model.trim_start_matches([' ', '\t', ':']).to_owned());
+    set(
+        "cores",
+        std::thread::available_parallelism().map_or(0, usize::from).to_string(),
+    );
+    set("rounds", arguments.rounds.to_string());
+    set("seconds a figure", arguments.seconds.to_string());
+    set("connections", arguments.connections.to_string());
+    for system in systems::ALL {
+        report.syncs.insert(system.name().to_owned(), system.syncs().to_owned());
+    }
+    report
+}
+
+/// Measures the disk baseline for the same write sizes.
+fn limits(arguments: &Arguments, report: &mut Report) -> anyhow::Result<()> {
+    if !arguments.does("write") {
+        return Ok(());
+    }
+    for &bytes in &arguments.bytes {
+        for &in_flight in &arguments.in_flight {
+            let (per_second, p50) = disk::limit(&arguments.place, bytes, in_flight, arguments.length() / 4)?;
+            let sample = Sample {
+                per_second,
+                p50_us: p50.as_micros() as f64,
+                ..Sample::default()
+            };
+            report.add(row("write", bytes, in_flight, "disk alone"), sample);
+        }
+    }
+    Ok(())
+}
+
+fn row(work: &str, bytes: usize, in_flight: usize, system: &str) -> Row {
+    Row {
+        work: work.to_owned(),
+        bytes,
+        in_flight,
+        system: system.to_owned(),
+    }
+}
+
+async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> anyhow::Result<()> {
+    let mut cluster = system.start(&arguments.programs(), &arguments.place).await?;
+    let name = system.name();
+    if arguments.does("idle") {
+        report.add(row("idle", 0, 0, name), idle(&cluster).await);
+    }
+    let connections = cluster.connect(arguments.connections, true).await?;
+    for load in loads(arguments, system) {
+        let (work, bytes) = match load.work {
+            Work::Write { bytes, batch: 1 } => ("write", bytes),
+            Work::Write { bytes, .. } => ("batch", bytes),
+            Work::Read => ("read", arguments.bytes[0]),
+        };
+        let (nodes, clients) = (cluster.processor_seconds(), processor_seconds("self"));
+        let began = std::time::Instant::now();
+        let measured = load::run(load, arguments.length(), &connections, async || ()).await?;
+        let per_million = 1e6 / (measured.per_second * began.elapsed().as_secs_f64()).max(1.0);
+        let mut sample = sample(&measured, &cluster);
+        sample.nodes_cpu_s_per_million = (cluster.processor_seconds() - nodes) * per_million;
+        sample.clients_cpu_s_per_million = (processor_seconds("self") - clients) * per_million;
+        tell(name, work, bytes, load.in_flight, &measured);
+        let in_flight = match load.work {
+            Work::Write { batch, .. } => load.in_flight * batch,
+            Work::Read => load.in_flight,
+        };
+        report.add(row(work, bytes, in_flight, name), sample);
+    }
+    drop(connections);
+    if arguments.does("fetch") && system == System::SeachangeKafka {
+        let (ours, bare) = systems::kafka_port::fetch(cluster.kafka_addresses(), CONSUMERS).await?;
+        for (name, per_second) in [(name, ours), ("loopback alone", bare)] {
+            report.add(
+                row("fetch, MB", 0, CONSUMERS, name),
+                Sample {
+                    per_second,
+                    ..Sample::default()
+                },
+            );
+        }
+    }
+    // Failover with Kafka clients is tested by `cargo xtask kafka` instead.
+    if arguments.does("kill") && system != System::SeachangeKafka {
+        killed(arguments, system, &mut cluster, report).await?;
+    }
+    Ok(())
+}
+
+fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
+    let mut loads = Vec::new();
+    // Run batches before the large values, whose leftover data would affect the measurement.
+    if arguments.does("batch")
+        && matches!(
+            system,
+            System::Seachange | System::SeachangeTls | System::SeachangeKafka
+        )
+    {
+        let work = Work::Write {
+            bytes: arguments.bytes[0],
+            batch: arguments.batch,
+        };
+        loads.push(Load {
+            work,
+            in_flight: 40,
+            keys: KEYS,
+        });
+    }
+    for &bytes in &arguments.bytes {
+        for &in_flight in &arguments.in_flight {
+            if arguments.does("write") {
+                let work = Work::Write { bytes, batch: 1 };
+                loads.push(Load {
+                    work,
+                    in_flight,
+                    keys: KEYS,
+                });
+            }
+        }
+    }
+    if arguments.does("read") && system.reads() {
+        let work = Work::Read;
+        loads.push(Load {
+            work,
+            in_flight: 256,
+            keys: KEYS,
+        });
+    }
+    loads
+}
+
+/// Kills the leader under load. The clients know all nodes, as they would in production.
+async fn killed(
+    arguments: &Arguments,
+    system: System,
+    cluster: &mut Cluster,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let connections = cluster.connect(arguments.connections, false).await?;
+    let leader = cluster.leader().await?;
+    let bytes = arguments.bytes[0];
+    let load = Load {
+        work: Work::Write { bytes, batch: 1 },
+        in_flight: KILLED_IN_FLIGHT,
+        keys: KEYS,
+    };
+    let node = &mut cluster.nodes[leader];
+    let measured = load::run(load, KILLED_LENGTH, &connections, async || {
+        tokio::time::sleep(KILLED_AFTER).await;
+        node.kill();
+    })
+    .await?;
+    tell(system.name(), "leader killed", bytes, KILLED_IN_FLIGHT, &measured);
+    let sample = sample(&measured, cluster);
+    report.add(row("leader killed", bytes, KILLED_IN_FLIGHT, system.name()), sample);
+    Ok(())
+}
+
+fn sample(measured: &load::Measured, cluster: &Cluster) -> Sample {
+    let us = |part: f64| measured.quantile(part).as_micros() as f64;
+    Sample {
+        per_second: measured.per_second,
+        p50_us: us(0.5),
+        p99_us: us(0.99),
+        p999_us: us(0.999),
+        longest_gap_ms: measured.longest_gap.as_secs_f64() * 1e3,
+        errors: measured.errors as f64,
+        peak_memory_mib: mib(cluster.peak_memory()),
+        ..Sample::default()
+    }
+}
+
+/// Measures the memory use of an idle cluster.
+async fn idle(cluster: &Cluster) -> Sample {
+    tokio::time::sleep(IDLE).await;
+    let most = cluster.nodes.iter().map(processes::Process::memory).max();
+    Sample {
+        peak_memory_mib: mib(most.unwrap_or(0)),
+        ..Sample::default()
+    }
+}
+
+fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
+
+fn tell(system: &str, work: &str, bytes: usize, in_flight: usize, measured: &load::Measured) {
+    let p50 = measured.quantile(0.5);
+    eprintln!(
+        "{system}: {work}, {bytes} bytes, {in_flight} in flight: {:.0} per second, p50 {p50:.2?}, errors {}{}",
+        measured.per_second,
+        measured.errors,
+        measured
+            .first_error
+            .as_ref()
+            .map_or_else(String::new, |error| format!(" ({error})"))
+    );
+}
