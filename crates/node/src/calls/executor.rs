@@ -60,6 +60,10 @@ struct Cursor {
 impl Executor {
     /// Runs until the node stops. Dropping the future aborts all requests.
     pub async fn run(self) {
+        // A node without endpoints must still give up on calls at their deadlines.
+        let state = &self.watch.state;
+        let is_needed = || !self.calls.endpoints.0.is_empty() || state.catalog().cluster.calls.is_used;
+        state.changed.until(is_needed).await;
         let _clear = ClearOnDrop(&self.calls);
         let (jobs, mut due) = mpsc::unbounded_channel();
         let (results, ended) = mpsc::unbounded_channel();

@@ -237,10 +237,6 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
 }
 
 fn start_call_executor(node: &Arc<Handle>) {
-    // A node that no longer has endpoints must still give up on the remaining calls at their deadlines.
-    if node.calls.endpoints.0.is_empty() && !node.applied_state.catalog().cluster.calls.is_used {
-        return;
-    }
     let executor = Executor {
         calls: node.calls.clone(),
         watch: watch(node),
