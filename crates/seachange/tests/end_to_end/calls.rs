@@ -340,6 +340,7 @@ async fn restored_cluster_starts_with_calls_paused() {
         true
     );
     assert_mentions(&findings(node.http()).await, &["calls_delayed"]);
+    assert_mentions(&line.ok(&["resume"]), &["call resume"]);
     line.ok(&["call", "cancel", "caller", "cancelled"]);
     assert_eq!(result_of(&line, "cancelled").await["gave_up"], "cancelled");
     assert_eq!(receiver.requests.lock().len(), 1);

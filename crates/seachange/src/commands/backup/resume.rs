@@ -23,12 +23,18 @@ impl Arguments {
     /// # Errors
     /// No node responded, or the caller lacks the right `operate`.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let resumed = self.cluster.admin(&environment)?.resume().await?;
+        let admin = self.cluster.admin(&environment)?;
+        let resumed = admin.resume().await?;
         let text = if resumed.was_paused {
             "the cluster is resumed"
         } else {
             "the cluster is not paused"
         };
+        // The cluster is already resumed, so a failure to read the state of calls must not fail the command.
+        if admin.call_summary().await.is_ok_and(|calls| calls.paused) {
+            let hint = "Calls to other systems remain paused: `seachange call resume` resumes them.";
+            return self.cluster.print(&resumed, &format!("{text}\n{hint}"));
+        }
         self.cluster.print(&resumed, text)
     }
 }
