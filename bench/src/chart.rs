@@ -7,7 +7,7 @@ use plotters::prelude::*;
 
 use crate::report::Report;
 
-const COLOURS: [RGBColor; 8] = [
+const COLOURS: [RGBColor; 9] = [
     RGBColor(0x00, 0x5f, 0x87),
     RGBColor(0xd7, 0x5f, 0x00),
     RGBColor(0x5f, 0x87, 0x00),
@@ -16,6 +16,7 @@ const COLOURS: [RGBColor; 8] = [
     RGBColor(0xaf, 0x00, 0x00),
     RGBColor(0x00, 0xaf, 0xaf),
     RGBColor(0x00, 0x00, 0x00),
+    RGBColor(0xd7, 0xaf, 0x00),
 ];
 
 /// Draws the chart for writes of size `bytes`.

@@ -1,20 +1,26 @@
-//! The disk baseline: a loop of one write and one fdatasync.
+//! The disk baselines: loops of one write and one fdatasync, and a plain copy.
 
 use std::fs::File;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
 
 /// The size of the test file. It is filled in advance, so that syncs write no metadata.
 const FILE_BYTES: usize = 64 << 20;
+/// The size of one write of a [`SyncProbe`].
+const PROBE_BYTES: usize = 4096;
+/// The pause between the syncs of a [`SyncProbe`]. Without it, the probe would be a large part of the disk's load.
+const PROBE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Measures the disk by writing and syncing `in_flight` values of `bytes` bytes at a time. Returns the values per
 /// second, and the median duration of one write and its sync.
 pub fn limit(place: &Path, bytes: usize, in_flight: usize, length: Duration) -> anyhow::Result<(f64, Duration)> {
-    let mut file: File = tempfile::tempfile_in(place)?;
-    file.write_all(&vec![0; FILE_BYTES])?;
-    file.sync_all()?;
+    let file = filled_file(place)?;
     let block = vec![b'.'; bytes * in_flight];
     let (began, mut at, mut times) = (Instant::now(), 0, Vec::new());
     while began.elapsed() < length {
@@ -30,4 +36,55 @@ pub fn limit(place: &Path, bytes: usize, in_flight: usize, length: Duration) -> 
     let per_second = (times.len() * in_flight) as f64 / began.elapsed().as_secs_f64();
     times.sort_unstable();
     Ok((per_second, times[times.len() / 2]))
+}
+
+/// A thread that writes and syncs a file of its own while another measurement runs. It stops when it is dropped.
+pub struct SyncProbe {
+    running: mpsc::Sender<()>,
+    thread: JoinHandle<std::io::Result<Duration>>,
+}
+
+impl SyncProbe {
+    pub fn start(place: &Path) -> anyhow::Result<SyncProbe> {
+        let file = filled_file(place)?;
+        let (running, stopped) = mpsc::channel();
+        let thread = std::thread::spawn(move || {
+            let (mut at, mut longest) = (0, Duration::ZERO);
+            while stopped.recv_timeout(PROBE_PAUSE) == Err(RecvTimeoutError::Timeout) {
+                let began = Instant::now();
+                file.write_all_at(&[b'.'; PROBE_BYTES], at as u64)?;
+                file.sync_data()?;
+                longest = longest.max(began.elapsed());
+                at = (at + PROBE_BYTES) % FILE_BYTES;
+            }
+            Ok(longest)
+        });
+        Ok(SyncProbe { running, thread })
+    }
+
+    /// Stops the probe, and returns the longest duration of one write and its sync.
+    pub fn finish(self) -> anyhow::Result<Duration> {
+        drop(self.running);
+        Ok(self.thread.join().map_err(|_| anyhow!("the sync probe panicked"))??)
+    }
+}
+
+/// Copies a file to a temporary file under `place`, and syncs it. Returns the number of bytes and the duration.
+pub fn copy(source: &Path, place: &Path) -> anyhow::Result<(u64, Duration)> {
+    let (mut from, mut to) = (File::open(source)?, tempfile::tempfile_in(place)?);
+    let (began, mut buffer, mut bytes) = (Instant::now(), vec![0; 1 << 20], 0);
+    // `std::io::copy` would let some file systems share the blocks instead of writing them.
+    while let read @ 1.. = from.read(&mut buffer)? {
+        to.write_all(&buffer[..read])?;
+        bytes += read as u64;
+    }
+    to.sync_all()?;
+    Ok((bytes, began.elapsed()))
+}
+
+fn filled_file(place: &Path) -> anyhow::Result<File> {
+    let mut file = tempfile::tempfile_in(place)?;
+    file.write_all(&vec![0; FILE_BYTES])?;
+    file.sync_all()?;
+    Ok(file)
 }

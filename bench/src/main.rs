@@ -1,6 +1,8 @@
 //! Benchmarks. `cargo xtask peers` compares Seachange with etcd and NATS JetStream on this machine in a single run.
-//! `cargo xtask growth` measures how its cost scales with nodes, documents, applications and the log.
+//! `cargo xtask growth` measures how its cost scales, and its failover, tail latency and background work. Both
+//! can measure a baseline binary in the same run.
 
+mod binaries;
 mod chart;
 mod disk;
 mod growth;
@@ -16,9 +18,9 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 enum Chore {
     /// Compare Seachange with other systems over several rounds, each with three nodes on loopback
-    Peers(peers::Arguments),
-    /// Measure how cost scales with nodes, documents, applications and the log, and how fast streams are read
-    Growth(growth::Arguments),
+    Peers(Box<peers::Arguments>),
+    /// Measure scaling, stream reads, failover, tail latency, background work and the effect of network delay
+    Growth(Box<growth::Arguments>),
 }
 
 #[tokio::main]

@@ -1,5 +1,6 @@
 //! Runs servers as child processes, and reads their resource use from /proc.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,14 @@ pub struct Process {
     log: PathBuf,
 }
 
+/// A thread of a process.
+pub struct Thread {
+    /// The first 15 bytes of the thread's name.
+    pub name: String,
+    /// The CPU time that the thread has used.
+    pub busy: Duration,
+}
+
 impl Process {
     /// Starts the command, with its output appended to `log`.
     pub fn start(mut command: Command, log: &Path) -> anyhow::Result<Process> {
@@ -32,6 +41,27 @@ impl Process {
             child,
             log: log.to_path_buf(),
         })
+    }
+
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Returns the threads that are currently alive, by id.
+    pub fn threads(&self) -> BTreeMap<u32, Thread> {
+        let thread = |directory: PathBuf| {
+            let read = |name: &str| std::fs::read_to_string(directory.join(name)).ok();
+            let id = directory.file_name()?.to_str()?.parse().ok()?;
+            let busy = Duration::from_nanos(read("schedstat")?.split(' ').next()?.parse().ok()?);
+            let name = read("comm")?.trim_end().to_owned();
+            Some((id, Thread { name, busy }))
+        };
+        let entries = std::fs::read_dir(format!("/proc/{}/task", self.id()));
+        entries
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| thread(entry.ok()?.path()))
+            .collect()
     }
 
     /// Returns the CPU time that the process has used, in seconds.

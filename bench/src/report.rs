@@ -5,6 +5,8 @@ use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
+use crate::binaries::CURRENT;
+
 /// One benchmark case: a system under one load.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Row {
@@ -49,9 +51,23 @@ impl Report {
         }
     }
 
+    /// Returns the throughput of a case in each round.
+    pub fn rates(&self, row: &Row) -> Vec<f64> {
+        let samples = self
+            .rows
+            .iter()
+            .filter(|(known, _)| known == row)
+            .flat_map(|(_, samples)| samples);
+        samples.map(|sample| sample.per_second).collect()
+    }
+
     /// Returns each case with its median over all rounds.
     pub fn medians(&self) -> Vec<(&Row, Sample)> {
-        let mut rows: Vec<_> = self.rows.iter().map(|(row, samples)| (row, median(samples))).collect();
+        let mut rows: Vec<_> = self
+            .rows
+            .iter()
+            .map(|(row, samples)| (row, median_sample(samples)))
+            .collect();
         rows.sort_by(|one, other| order(one.0).cmp(&order(other.0)));
         rows
     }
@@ -67,7 +83,7 @@ impl Report {
         );
         for (row, sample) in &medians {
             let ours = medians.iter().find(|(other, _)| {
-                other.system == "seachange"
+                other.system == CURRENT
                     && (&other.work, other.bytes, other.in_flight) == (&row.work, row.bytes, row.in_flight)
             });
             let ratio = ours.map_or_else(String::new, |(_, ours)| {
@@ -105,12 +121,17 @@ fn order(row: &Row) -> (&str, usize, usize) {
     (&row.work, row.bytes, row.in_flight)
 }
 
-fn median(samples: &[Sample]) -> Sample {
-    let of = |field: fn(&Sample) -> f64| {
-        let mut values: Vec<f64> = samples.iter().map(field).collect();
-        values.sort_by(f64::total_cmp);
-        values.get(values.len() / 2).copied().unwrap_or(0.0)
-    };
+/// Returns the median, or 0 if there are no values.
+pub fn median(mut values: Vec<f64>) -> f64 {
+    if values.is_empty() {
+        return 0.0;
+    }
+    values.sort_by(f64::total_cmp);
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+}
+
+fn median_sample(samples: &[Sample]) -> Sample {
+    let of = |field: fn(&Sample) -> f64| median(samples.iter().map(field).collect());
     Sample {
         per_second: of(|sample| sample.per_second),
         p50_us: of(|sample| sample.p50_us),

@@ -5,6 +5,7 @@ use anyhow::{Context, bail};
 use client::wire::Manifest;
 use futures::future::try_join_all;
 
+use super::comparison::print_rows;
 use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
 use crate::load::{self, key, value};
 use crate::processes::Process;
@@ -29,10 +30,13 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     );
     super::head(!measured.is_empty(), &columns);
     for count in measured {
-        let programs = arguments.programs(&arguments.application);
-        let mut cluster = Cluster::of_seachange(&programs, &arguments.place, arguments.with_nodes).await?;
-        let row = row(arguments, &programs, &mut cluster, count).await;
-        println!("{}", row.with_context(|| cluster.log_ends())?);
+        print_rows(
+            arguments,
+            &arguments.application,
+            arguments.with_nodes,
+            async |programs, cluster| row(arguments, programs, cluster, count).await,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -42,7 +46,7 @@ async fn row(
     programs: &Programs,
     cluster: &mut Cluster,
     count: usize,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<(String, f64)> {
     let began = Instant::now();
     let names = install(programs, cluster, count)?;
     let installed = began.elapsed();
@@ -62,7 +66,7 @@ async fn row(
     one_command_each(&address, &names, arguments.bytes).await?;
     let all = began.elapsed();
     restart::check(&address, documents * count as u64).await?;
-    Ok(format!(
+    let cells = format!(
         "| {count} | {:.1} | {} | {} | {} | {cost:.1} | {} | {} | {:.2} | {:.2} |",
         installed.as_secs_f64(),
         mib(idle),
@@ -72,7 +76,8 @@ async fn row(
         mib(on_disk),
         read.as_secs_f64(),
         all.as_secs_f64(),
-    ))
+    );
+    Ok((cells, measured.per_second))
 }
 
 /// Opens `count` connections, where connection `n` targets application `n` modulo the number of applications. They

@@ -1,7 +1,6 @@
 use std::time::Instant;
 
-use anyhow::Context;
-
+use super::comparison::print_rows;
 use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
 use crate::load;
 use crate::report::grouped;
@@ -24,16 +23,16 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     );
     super::head(!measured.is_empty(), &columns);
     for (nodes, documents) in measured {
-        let programs = arguments.programs(&arguments.application);
-        let mut cluster = Cluster::of_seachange(&programs, &arguments.place, nodes).await?;
-        let row = row(arguments, &mut cluster, documents).await;
-        println!("{}", row.with_context(|| cluster.log_ends())?);
+        print_rows(arguments, &arguments.application, nodes, async |_, cluster| {
+            row(arguments, cluster, documents).await
+        })
+        .await?;
     }
     Ok(())
 }
 
 /// Loads the documents, measures random writes, and then restarts one node.
-async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> anyhow::Result<String> {
+async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> anyhow::Result<(String, f64)> {
     let connections = cluster.connect(CONNECTIONS, true).await?;
     let began = Instant::now();
     fill::all_documents(&connections, 1, documents, arguments.bytes).await?;
@@ -45,7 +44,7 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> an
     let address = cluster.addresses()[0].clone();
     let restarted = restart::until_read(&mut cluster.nodes[0], &address).await?;
     restart::check(&address, documents).await?;
-    Ok(format!(
+    let cells = format!(
         "| {} | {} | {:.1} | {} | {} | {cost:.1} | {} | {} | {:.2} |",
         cluster.nodes.len(),
         grouped(documents as f64),
@@ -55,5 +54,6 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, documents: u64) -> an
         mib(peak),
         mib(on_disk),
         restarted.as_secs_f64(),
-    ))
+    );
+    Ok((cells, measured.per_second))
 }

@@ -32,6 +32,26 @@ pub async fn all_documents(
     Ok(())
 }
 
+/// Runs `write` once for each number below `count`, spread over the connections, with `in_flight` in total at a time.
+pub async fn numbered<W: Future<Output = anyhow::Result<()>> + Send + 'static>(
+    connections: &[Connection],
+    count: u64,
+    in_flight: usize,
+    write: impl Fn(Connection, u64) -> W + Copy + Send + 'static,
+) -> anyhow::Result<()> {
+    let writers = (0..).zip(connections).map(|(first, connection)| {
+        let connection = connection.clone();
+        let writes = (first..count)
+            .step_by(connections.len())
+            .map(move |number| write(connection.clone(), number));
+        tokio::spawn(all(writes, in_flight.div_ceil(connections.len())))
+    });
+    for writer in writers.collect::<Vec<_>>() {
+        writer.await?.context("loading the rows")?;
+    }
+    Ok(())
+}
+
 /// Runs all writes, `in_flight` at a time.
 pub async fn all<W: Future<Output = anyhow::Result<()>>>(
     writes: impl Iterator<Item = W>,

@@ -1,12 +1,10 @@
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use client::{Admin, Options};
-
+use super::comparison::print_rows;
 use super::{Arguments, CONNECTIONS, LATENCIES, REST, bytes_under, fill, latencies, mib, restart};
 use crate::load;
 use crate::report::grouped;
-use crate::systems::Cluster;
+use crate::systems::{Cluster, seachange};
 
 /// The length of the first and last intervals of the run, whose throughput is compared.
 const PART: Duration = Duration::from_secs(5);
@@ -22,15 +20,18 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     );
     super::head(!measured.is_empty(), &columns);
     for commands in measured {
-        let programs = arguments.programs(&arguments.application);
-        let mut cluster = Cluster::of_seachange(&programs, &arguments.place, arguments.with_nodes).await?;
-        let row = row(arguments, &mut cluster, commands).await;
-        println!("{}", row.with_context(|| cluster.log_ends())?);
+        print_rows(
+            arguments,
+            &arguments.application,
+            arguments.with_nodes,
+            async |_, cluster| row(arguments, cluster, commands).await,
+        )
+        .await?;
     }
     Ok(())
 }
 
-async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> anyhow::Result<String> {
+async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> anyhow::Result<(String, f64)> {
     let connections = cluster.connect(CONNECTIONS, true).await?;
     fill::all_documents(&connections, 1, load::KEYS, arguments.bytes).await?;
     tokio::time::sleep(REST).await;
@@ -46,7 +47,7 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> any
     let (entries, kept) = entries(&address).await?;
     let restarted = restart::until_read(&mut cluster.nodes[0], &address).await?;
     restart::check(&address, load::KEYS).await?;
-    Ok(format!(
+    let cells = format!(
         "| {} | {} | {} | {:.1} | {} | {} | {} | {} | {cost:.1} | {} | {} | {:.2} |",
         grouped(commands as f64),
         grouped(entries),
@@ -59,23 +60,15 @@ async fn row(arguments: &Arguments, cluster: &mut Cluster, commands: u64) -> any
         mib(peak),
         mib(on_disk),
         restarted.as_secs_f64(),
-    ))
+    );
+    Ok((cells, measured.per_second))
 }
 
 /// Returns the number of entries ever appended to the node's log, including the initial load, and the number that it
 /// still retains.
 async fn entries(address: &str) -> anyhow::Result<(f64, f64)> {
-    let admin = Admin::new(environment::real::environment(), Options::new([address.to_owned()]))?;
-    let page = admin.metrics().await?;
-    let first = measure(&page, "seachange_log_first_index")?;
-    let last = measure(&page, "seachange_log_last_index")?;
+    let admin = seachange::admin_of_node(address)?;
+    let first = seachange::metric(&admin, "seachange_log_first_index").await?;
+    let last = seachange::metric(&admin, "seachange_log_last_index").await?;
     Ok((last, last + 1.0 - first))
-}
-
-fn measure(page: &str, name: &str) -> anyhow::Result<f64> {
-    let value = page
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
-        .with_context(|| format!("/metrics does not contain {name}"))?;
-    value.trim().parse().with_context(|| format!("{name} {value:?}"))
 }

@@ -1,42 +1,93 @@
-//! `cargo xtask growth`: measures how command cost, restart time and memory use scale with the number of nodes,
-//! documents and applications, the length of the log, and deleted rows. It also measures how fast many consumers can
-//! read a stream from its start.
+//! `cargo xtask growth`: measures Seachange without its peers, beside a baseline binary if there is one. Each variant of
+//! [`Benchmark`] has its own module.
 
 mod applications;
+mod background;
+mod comparison;
 mod documents;
+mod failover;
 mod fill;
+mod large_state;
+mod learner;
 mod log;
 pub mod loopback;
+mod network;
 mod queue;
 mod restart;
+mod snapshots;
+mod stages;
 mod streams;
+mod tail;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use clap::Args;
+use clap::{Args, ValueEnum};
 
+use crate::binaries::BinaryFlags;
 use crate::load::{self, Load, Measured, Work};
-use crate::systems::{Cluster, Connection, Programs};
+use crate::systems::{Cluster, Connection};
 
 /// The number of connections that write.
 const CONNECTIONS: usize = 4;
 /// The pause between loading the data and measuring, which lets compaction finish.
 const REST: Duration = Duration::from_secs(3);
+/// The size of a cluster in the benchmarks that need replication.
+const NODES: usize = 3;
+/// The number of commands in flight that saturates a cluster.
+const FULL_LOAD: usize = 1024;
+/// The size of a value in [`writes`], which is the same as in the comparison with the peers.
+const WRITE_BYTES: usize = 256;
 
-/// The options of the scaling benchmark.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Benchmark {
+    /// Cost by the number of nodes and of documents
+    Documents,
+    /// Cost by the number of applications
+    Applications,
+    /// Cost by the length of the log
+    Log,
+    /// Cost of reading the first row after many deletions
+    Queue,
+    /// Many consumers that read a stream from its start
+    Streams,
+    /// The pause after the leader is killed, and elections under load
+    Failover,
+    /// Throughput, snapshot writes and memory with a large table
+    LargeState,
+    /// Tail latency and gaps at half of the peak load
+    Tail,
+    /// A table move and an index backfill, with and without clients
+    Background,
+    /// A new learner's catch-up, beside a plain copy
+    Learner,
+    /// CPU time per command of the leader's threads
+    Stages,
+    /// Latency and throughput with a delay between nodes; needs root and vde-wirefilter
+    Network,
+}
+
+/// The options of the benchmarks.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Path of the Seachange binary
-    #[arg(long)]
-    seachange: PathBuf,
+    #[command(flatten)]
+    binaries: BinaryFlags,
+    /// Benchmarks to run (default: all)
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Benchmark>,
+    /// Number of rounds of the benchmarks from failover to network; the report shows the medians
+    #[arg(long, default_value_t = 1)]
+    rounds: usize,
     /// Package directory of the application that receives the writes
-    #[arg(long)]
+    #[arg(long, default_value = "apps/bench-1")]
     application: PathBuf,
-    /// Package directory of an application that emits one event per command: apps/counter-wat
-    #[arg(long)]
+    /// Package directory of an application that emits one event per command
+    #[arg(long, default_value = "apps/counter-wat")]
     counter: PathBuf,
+    /// Directory that contains the packages ledger-1, resources-1 and resources-2
+    #[arg(long, default_value = "apps")]
+    apps: PathBuf,
     /// Directory for the nodes' data, on the disk to be measured
     #[arg(long)]
     place: PathBuf,
@@ -54,7 +105,7 @@ pub struct Arguments {
     // The default goes up to ten million, because the first snapshot purges the log at about two million commands.
     #[arg(long, value_delimiter = ',', default_value = "100000,1000000,10000000")]
     log: Vec<u64>,
-    /// Number of nodes for the document, application and log benchmarks
+    /// Number of nodes for the document, application, log, queue and large-state benchmarks
     #[arg(long, default_value_t = 1)]
     with_nodes: usize,
     /// Number of events that each consumer reads; 0 skips the stream benchmark
@@ -74,30 +125,61 @@ pub struct Arguments {
     /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
+    #[command(flatten)]
+    failover: failover::Failover,
+    #[command(flatten)]
+    large_state: large_state::LargeState,
+    #[command(flatten)]
+    tail: tail::Tail,
+    #[command(flatten)]
+    background: background::Background,
+    #[command(flatten)]
+    learner: learner::Learner,
+    #[command(flatten)]
+    network: network::Network,
 }
 
 /// Runs the selected benchmarks, and prints each row as soon as it is measured.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.place)?;
-    documents::run(arguments).await?;
-    applications::run(arguments).await?;
-    log::run(arguments).await?;
-    queue::run(arguments).await?;
-    if arguments.events > 0 {
-        streams::run(arguments).await?;
+    if arguments.network.in_namespace {
+        return network::run_in_namespace(arguments).await;
+    }
+    for benchmark in arguments.selected()? {
+        match benchmark {
+            Benchmark::Documents => documents::run(arguments).await?,
+            Benchmark::Applications => applications::run(arguments).await?,
+            Benchmark::Log => log::run(arguments).await?,
+            Benchmark::Queue => queue::run(arguments).await?,
+            Benchmark::Streams => streams::run(arguments).await?,
+            Benchmark::Failover => failover::run(arguments).await?,
+            Benchmark::LargeState => large_state::run(arguments).await?,
+            Benchmark::Tail => tail::run(arguments).await?,
+            Benchmark::Background => background::run(arguments).await?,
+            Benchmark::Learner => learner::run(arguments).await?,
+            Benchmark::Stages => stages::run(arguments).await?,
+            Benchmark::Network => network::run()?,
+        }
     }
     Ok(())
 }
 
 impl Arguments {
-    fn programs(&self, application: &Path) -> Programs {
-        Programs {
-            seachange: self.seachange.clone(),
-            application: application.to_path_buf(),
-            etcd: PathBuf::new(),
-            nats: PathBuf::new(),
-            server_cores: String::new(),
+    /// Returns the benchmarks to run. A missing prerequisite is an error if the benchmark was requested by name, and a
+    /// reported skip otherwise.
+    fn selected(&self) -> anyhow::Result<Vec<Benchmark>> {
+        if self.only.contains(&Benchmark::Network) {
+            network::check_prerequisites()?;
         }
+        if !self.only.is_empty() {
+            return Ok(self.only.clone());
+        }
+        let mut all = Benchmark::value_variants().to_vec();
+        if let Err(error) = network::check_prerequisites() {
+            println!("SKIPPED network: {error:#}");
+            all.retain(|&benchmark| benchmark != Benchmark::Network);
+        }
+        Ok(all)
     }
 
     /// Returns a load that writes to random keys.
@@ -117,11 +199,26 @@ impl Arguments {
     }
 }
 
+/// Returns the write load of the comparison with the peers.
+fn writes(in_flight: usize) -> Load {
+    Load {
+        work: Work::Write {
+            bytes: WRITE_BYTES,
+            batch: 1,
+        },
+        in_flight,
+        keys: load::KEYS,
+    }
+}
+
+fn ms(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
+}
+
 /// The latency columns, which all tables share.
 const LATENCIES: &str = "p50 ms | p99 ms | longest gap ms";
 
 fn latencies(measured: &Measured) -> String {
-    let ms = |time: Duration| time.as_secs_f64() * 1e3;
     format!(
         "{:.2} | {:.2} | {:.1}",
         ms(measured.quantile(0.5)),
@@ -130,9 +227,10 @@ fn latencies(measured: &Measured) -> String {
     )
 }
 
-/// Prints a table's header if the table will have any rows.
+/// Prints the header for [`comparison::print_rows`] if the table will have any rows.
 fn head(asked: bool, columns: &str) {
     if asked {
+        let columns = format!("system | {columns} | Seachange is");
         println!("\n| {columns} |\n{}|", "|--:".repeat(columns.split(" | ").count()));
     }
 }

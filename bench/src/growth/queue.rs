@@ -1,8 +1,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use anyhow::Context;
-
+use super::comparison::print_rows;
 use super::{Arguments, fill, restart};
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
@@ -15,8 +14,8 @@ const PART: u64 = 10_000;
 /// The options of the queue benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Queue {
-    /// Package directory of an application that removes the first row of a table and appends one: apps/queue-wat
-    #[arg(long)]
+    /// Package directory of an application that removes the first row of a table and appends one
+    #[arg(long, default_value = "apps/queue-wat")]
     queue: PathBuf,
     /// Command counts to measure; each command leaves a deleted row at the front of the queue; 0 skips this benchmark
     #[arg(long, value_delimiter = ',', default_value = "50000,500000")]
@@ -31,15 +30,15 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let columns = format!("rows deleted | first {PART}, per second | last {PART} | {PART} after SIGKILL");
     super::head(!measured.is_empty(), &columns);
     for turns in measured {
-        let programs = arguments.programs(&queue.queue);
-        let mut cluster = Cluster::of_seachange(&programs, &arguments.place, arguments.with_nodes).await?;
-        let row = row(&mut cluster, turns).await;
-        println!("{}", row.with_context(|| cluster.log_ends())?);
+        print_rows(arguments, &queue.queue, arguments.with_nodes, async |_, cluster| {
+            row(cluster, turns).await
+        })
+        .await?;
     }
     Ok(())
 }
 
-async fn row(cluster: &mut Cluster, turns: u64) -> anyhow::Result<String> {
+async fn row(cluster: &mut Cluster, turns: u64) -> anyhow::Result<(String, f64)> {
     let address = cluster.addresses()[0].clone();
     let connection = seachange::connect(cluster.addresses())?;
     send(&connection, "add", 0, ROWS).await?;
@@ -51,13 +50,14 @@ async fn row(cluster: &mut Cluster, turns: u64) -> anyhow::Result<String> {
     restart::said_ready(&address).await?;
     let restarted = send(&connection, "turn", ROWS + 2 * PART + between, PART).await?;
     restart::check(&address, ROWS).await?;
-    Ok(format!(
+    let cells = format!(
         "| {} | {} | {} | {} |",
         grouped((between + 2 * PART) as f64),
         grouped(first),
         grouped(last),
         grouped(restarted),
-    ))
+    );
+    Ok((cells, last))
 }
 
 /// Sends `count` commands with consecutive keys starting at `from`. Returns the commands per second.

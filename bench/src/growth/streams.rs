@@ -9,14 +9,13 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::loopback::{self, READ_BYTES};
-use super::{Arguments, fill};
+use super::{Arguments, NODES, fill};
+use crate::binaries::Binary;
 use crate::load::{self, key};
 use crate::processes::processor_seconds;
 use crate::report::grouped;
 use crate::systems::{Cluster, seachange};
 
-/// The number of nodes from which the stream is read.
-const NODES: usize = 3;
 /// The request that reads the stream from its start.
 const PATH: &str = "/v1/streams/counter.counted?from=0";
 const STREAM: &str = "counter.counted";
@@ -55,13 +54,23 @@ struct Read {
 ///
 /// The baselines are the same number of bytes over a bare loopback connection, and reading the stream's files.
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let programs = arguments.programs(&arguments.counter);
+    if arguments.events > 0 {
+        for binary in arguments.binaries.binaries()? {
+            print_table(arguments, &binary).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn print_table(arguments: &Arguments, binary: &Binary) -> anyhow::Result<()> {
+    let programs = binary.programs(&arguments.counter);
     let cluster = Cluster::of_seachange(&programs, &arguments.place, NODES).await?;
     let reads = reads(arguments, &cluster).await.with_context(|| cluster.log_ends())?;
     let events = arguments.events as f64 * arguments.consumers as f64;
     println!(
-        "\n| {} consumers of {} events each, {NODES} nodes | events per second | total MB per second | bare \
+        "\n| {}: {} consumers of {} events each, {NODES} nodes | events per second | total MB per second | bare \
              loopback is | CPU s, nodes | clients |\n|---|--:|--:|--:|--:|--:|",
+        binary.name,
         arguments.consumers,
         grouped(arguments.events as f64),
     );

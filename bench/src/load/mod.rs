@@ -2,6 +2,7 @@
 //! connections.
 
 mod pace;
+mod paced;
 mod worker;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tokio::task::JoinHandle;
 use crate::systems::Connection;
 
 pub use pace::Pace;
+pub use paced::Paced;
 use worker::{Shared, Worker};
 
 /// The default number of keys over which writes and reads are spread.
@@ -22,7 +24,7 @@ pub const KEYS: u64 = 100_000;
 /// The length of a key.
 pub const KEY_BYTES: usize = 16;
 /// The warm-up time before a measurement.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub const WARM_UP: Duration = Duration::from_secs(1);
 /// The interval at which the number of completed commands is sampled.
 const PACE_EVERY: Duration = Duration::from_millis(100);
 
@@ -33,6 +35,10 @@ pub enum Work {
     Write { bytes: usize, batch: usize },
     /// Performs a linearizable read of one value.
     Read,
+    /// Transfers one cent between two accounts of apps/ledger-1. It needs at least two keys.
+    Transfer,
+    /// Sets a property of a row of apps/resources-1.
+    SetProperty,
 }
 
 /// The parameters of a load.
@@ -105,13 +111,7 @@ fn start(load: Load, connections: &[Connection], shared: &Arc<Shared>) -> Vec<Jo
     let used = connections.len().min(load.in_flight);
     let workers = connections[..used].iter().enumerate().map(|(number, connection)| {
         let share = load.in_flight / used + usize::from(number < load.in_flight % used);
-        let worker = Worker {
-            connection: connection.clone(),
-            shared: shared.clone(),
-            work: load.work,
-            keys: load.keys,
-            random: 0x9e37_79b9_7f4a_7c15 ^ (number as u64 + 1),
-        };
+        let worker = Worker::new(number, connection.clone(), shared.clone(), load.work, load.keys);
         tokio::spawn(worker.run(share))
     });
     workers.collect()
@@ -123,12 +123,12 @@ async fn measured(
     shared: &Shared,
     workers: Vec<JoinHandle<Histogram<u64>>>,
 ) -> anyhow::Result<Measured> {
-    let longest_gap = Duration::from_micros(shared.gap_us.load(Ordering::Relaxed));
-    let errors = shared.errors.load(Ordering::Relaxed);
     let mut latencies = histogram();
     for worker in workers {
         latencies.add(worker.await?)?;
     }
+    let longest_gap = Duration::from_micros(shared.gap_us.load(Ordering::Relaxed));
+    let errors = shared.errors.load(Ordering::Relaxed);
     Ok(Measured {
         per_second: done as f64 / length.as_secs_f64(),
         errors,

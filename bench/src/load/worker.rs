@@ -2,15 +2,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use hdrhistogram::Histogram;
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{Work, histogram, key, value};
 use crate::systems::Connection;
 
 /// The delay after a failed request. Without it, clients would flood a cluster that has no leader.
 const AFTER_AN_ERROR: Duration = Duration::from_millis(5);
+/// The number of unacknowledged requests of an open-loop worker at which further requests fail without being sent.
+const BACKLOG_MAX: usize = 100_000;
 
 /// The state that all workers of a load share.
 pub struct Shared {
@@ -68,16 +71,33 @@ impl Shared {
     }
 }
 
-/// Keeps its share of the requests in flight on one connection.
+/// The requests of an open-loop load that are due at one time.
+pub struct Due {
+    pub at: Instant,
+    pub requests: u64,
+}
+
+/// Sends its share of the requests on one connection.
 pub struct Worker {
-    pub connection: Connection,
-    pub shared: Arc<Shared>,
-    pub work: Work,
-    pub keys: u64,
-    pub random: u64,
+    connection: Connection,
+    shared: Arc<Shared>,
+    work: Work,
+    keys: u64,
+    random: u64,
 }
 
 impl Worker {
+    /// Creates a worker whose sequence of keys is determined by its `number`.
+    pub fn new(number: usize, connection: Connection, shared: Arc<Shared>, work: Work, keys: u64) -> Worker {
+        Worker {
+            connection,
+            shared,
+            work,
+            keys,
+            random: 0x9e37_79b9_7f4a_7c15 ^ (number as u64 + 1),
+        }
+    }
+
     /// Runs until no requests remain and all responses have arrived. Returns the latencies.
     pub async fn run(mut self, in_flight: usize) -> Histogram<u64> {
         let mut latencies = histogram();
@@ -86,23 +106,50 @@ impl Worker {
             requests.extend(self.next_request());
         }
         while let Some((began, result)) = requests.next().await {
-            let now = Instant::now();
-            if self.shared.measured.load(Ordering::Relaxed) {
-                match result {
-                    Ok(count) => {
-                        self.shared.acknowledged(now);
-                        self.shared.done.fetch_add(count, Ordering::Relaxed);
-                        latencies.saturating_record(micros(began, now).max(1));
-                    }
-                    Err(error) => {
-                        self.shared.errors.fetch_add(1, Ordering::Relaxed);
-                        let _ = self.shared.first_error.set(format!("{error:#}"));
-                    }
-                }
-            }
+            self.record(began, result, &mut latencies);
             requests.extend(self.next_request());
         }
         latencies
+    }
+
+    /// Sends the requests that are due, until the schedule ends and all responses have arrived. Returns the latencies,
+    /// which start at the due times.
+    pub async fn run_paced(mut self, mut schedule: UnboundedReceiver<Due>) -> Histogram<u64> {
+        let mut latencies = histogram();
+        let mut requests = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(Due { at, requests: count }) = schedule.recv() => {
+                    for _ in 0..count {
+                        if requests.len() < BACKLOG_MAX {
+                            requests.push(self.request().map(move |(_, result)| (at, result)));
+                        } else {
+                            self.record(at, Err(anyhow::anyhow!("the backlog is full")), &mut latencies);
+                        }
+                    }
+                }
+                Some((due, result)) = requests.next() => self.record(due, result, &mut latencies),
+                else => return latencies,
+            }
+        }
+    }
+
+    fn record(&self, began: Instant, result: anyhow::Result<u64>, latencies: &mut Histogram<u64>) {
+        let now = Instant::now();
+        if !self.shared.measured.load(Ordering::Relaxed) {
+            return;
+        }
+        match result {
+            Ok(count) => {
+                self.shared.acknowledged(now);
+                self.shared.done.fetch_add(count, Ordering::Relaxed);
+                latencies.saturating_record(micros(began, now).max(1));
+            }
+            Err(error) => {
+                self.shared.errors.fetch_add(1, Ordering::Relaxed);
+                let _ = self.shared.first_error.set(format!("{error:#}"));
+            }
+        }
     }
 
     /// Returns the next request, if any. The future yields its start time and the number of completed commands.
@@ -114,9 +161,13 @@ impl Worker {
         let mut connection = self.connection.clone();
         let count = match self.work {
             Work::Write { batch, .. } => batch,
-            Work::Read => 1,
+            Work::Read | Work::Transfer | Work::SetProperty => 1,
         };
-        let keys: Vec<String> = (0..count).map(|_| self.key()).collect();
+        let mut keys: Vec<String> = (0..count).map(|_| self.key()).collect();
+        if self.work == Work::Transfer {
+            let payee = std::iter::repeat_with(|| self.key()).find(|key| *key != keys[0]);
+            keys.extend(payee);
+        }
         let work = self.work;
         async move {
             let began = Instant::now();
@@ -127,6 +178,12 @@ impl Worker {
                     Some(key) => connection.read(key).await,
                     None => Ok(()),
                 },
+                (Work::Transfer, keys) => {
+                    Box::pin(async { connection.seachange()?.transfer(&keys[0], &keys[1]).await }).await
+                }
+                (Work::SetProperty, keys) => {
+                    Box::pin(async { connection.seachange()?.set_property(&keys[0]).await }).await
+                }
             };
             match result {
                 Ok(()) => (began, Ok(count as u64)),

@@ -1,15 +1,18 @@
 //! `cargo xtask peers`: compares Seachange with etcd and NATS JetStream.
 
+mod summary;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
 
+use crate::binaries::{self, Binary, BinaryFlags};
 use crate::load::{self, KEYS, Load, Work};
 use crate::processes::{self, processor_seconds};
 use crate::report::{Report, Row, Sample};
-use crate::systems::{self, Cluster, Programs, System};
+use crate::systems::{self, Cluster, Connection, Programs, System};
 use crate::{chart, disk};
 
 /// The number of requests in flight in the failover benchmark.
@@ -25,11 +28,14 @@ const IDLE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Path of the Seachange binary
-    #[arg(long)]
-    seachange: PathBuf,
+    #[command(flatten)]
+    binaries: BinaryFlags,
+    /// Measure only writes of 256 bytes with 1, 64 and 1,024 in flight and of 4 KiB with 256, beside the baseline, etcd
+    /// and synced NATS, and print the ratios
+    #[arg(long, conflicts_with_all = ["in_flight", "bytes", "works"])]
+    summary: bool,
     /// Package directory of the application that receives the writes
-    #[arg(long)]
+    #[arg(long, default_value = "apps/bench-1")]
     application: PathBuf,
     /// Path of the etcd binary
     #[arg(long)]
@@ -61,7 +67,8 @@ pub struct Arguments {
     /// Number of connections over which the requests are spread
     #[arg(long, default_value_t = 4)]
     connections: usize,
-    /// Systems to measure: seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync, nats (default: all)
+    /// Systems to measure: seachange, seachange-tls, seachange-kafka, etcd, etcd-tls, nats-sync, nats (default: all);
+    /// seachange includes the baseline
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// Workloads to run: idle, write, batch, read, fetch, kill (default: all)
@@ -72,18 +79,31 @@ pub struct Arguments {
     server_cores: String,
 }
 
+/// A system as it appears in the report. The baseline is [`System::Seachange`] with another name and binary.
+struct Subject {
+    name: String,
+    system: System,
+    programs: Programs,
+}
+
 pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.place)?;
     std::fs::create_dir_all(&arguments.out)?;
+    let binaries = arguments.binaries.binaries()?;
     let mut report = setting(arguments);
     for round in 1..=arguments.rounds {
         eprintln!("round {round} of {}", arguments.rounds);
-        limits(arguments, &mut report)?;
-        for system in systems::ALL {
-            if arguments.measures(system) {
-                measure(arguments, system, &mut report)
-                    .await
-                    .with_context(|| format!("measuring {}", system.name()))?;
+        let subjects = arguments.subjects(&binaries, round);
+        for Subject { name, system, .. } in &subjects {
+            report.syncs.insert(name.clone(), system.syncs().to_owned());
+        }
+        if arguments.summary {
+            summary::measure(arguments, &subjects, &mut report).await?;
+        } else {
+            limits(arguments, &mut report)?;
+            for subject in &subjects {
+                let measured = measure(arguments, subject, &mut report).await;
+                measured.with_context(|| format!("measuring {}", subject.name))?;
             }
         }
         // Save after every round, so that an interrupted run still leaves results.
@@ -96,12 +116,18 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
     for (system, syncs) in &report.syncs {
         println!("{system}: {syncs}");
     }
+    if arguments.summary {
+        print!("\n{}", summary::table(&report, &arguments.subjects(&binaries, 1)));
+    }
     Ok(())
 }
 
 impl Arguments {
     fn measures(&self, system: System) -> bool {
-        self.systems.is_empty() || self.systems.iter().any(|name| name == system.name())
+        if self.systems.is_empty() {
+            return !self.summary || summary::SYSTEMS.contains(&system);
+        }
+        self.systems.iter().any(|name| name == system.name())
     }
 
     fn does(&self, work: &str) -> bool {
@@ -112,14 +138,28 @@ impl Arguments {
         Duration::from_secs_f64(self.seconds)
     }
 
-    fn programs(&self) -> Programs {
-        Programs {
-            seachange: self.seachange.clone(),
-            application: self.application.clone(),
-            etcd: self.etcd.clone(),
-            nats: self.nats.clone(),
-            server_cores: self.server_cores.clone(),
+    /// Returns the selected systems in the order of a round.
+    fn subjects(&self, binaries: &[Binary], round: usize) -> Vec<Subject> {
+        let subject = |name: &str, system, binary: &Binary| Subject {
+            name: name.to_owned(),
+            system,
+            programs: Programs {
+                etcd: self.etcd.clone(),
+                nats: self.nats.clone(),
+                server_cores: self.server_cores.clone(),
+                ..binary.programs(&self.application)
+            },
+        };
+        let mut subjects = Vec::new();
+        for system in systems::ALL.into_iter().filter(|&system| self.measures(system)) {
+            if system == System::Seachange {
+                let ordered = binaries::in_round(binaries, round).into_iter();
+                subjects.extend(ordered.map(|binary| subject(&binary.name, system, binary)));
+            } else {
+                subjects.push(subject(system.name(), system, &binaries[0]));
+            }
         }
+        subjects
     }
 }
 
@@ -139,9 +179,6 @@ fn setting(arguments: &Arguments) -> Report {
     set("rounds", arguments.rounds.to_string());
     set("seconds a figure", arguments.seconds.to_string());
     set("connections", arguments.connections.to_string());
-    for system in systems::ALL {
-        report.syncs.insert(system.name().to_owned(), system.syncs().to_owned());
-    }
     report
 }
 
@@ -173,32 +210,15 @@ fn row(work: &str, bytes: usize, in_flight: usize, system: &str) -> Row {
     }
 }
 
-async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> anyhow::Result<()> {
-    let mut cluster = system.start(&arguments.programs(), &arguments.place).await?;
-    let name = system.name();
+async fn measure(arguments: &Arguments, subject: &Subject, report: &mut Report) -> anyhow::Result<()> {
+    let (name, system) = (subject.name.as_str(), subject.system);
+    let mut cluster = system.start(&subject.programs, &arguments.place).await?;
     if arguments.does("idle") {
         report.add(row("idle", 0, 0, name), idle(&cluster).await);
     }
     let connections = cluster.connect(arguments.connections, true).await?;
     for load in loads(arguments, system) {
-        let (work, bytes) = match load.work {
-            Work::Write { bytes, batch: 1 } => ("write", bytes),
-            Work::Write { bytes, .. } => ("batch", bytes),
-            Work::Read => ("read", arguments.bytes[0]),
-        };
-        let (nodes, clients) = (cluster.processor_seconds(), processor_seconds("self"));
-        let began = std::time::Instant::now();
-        let measured = load::run(load, arguments.length(), &connections, async || ()).await?;
-        let per_million = 1e6 / (measured.per_second * began.elapsed().as_secs_f64()).max(1.0);
-        let mut sample = sample(&measured, &cluster);
-        sample.nodes_cpu_s_per_million = (cluster.processor_seconds() - nodes) * per_million;
-        sample.clients_cpu_s_per_million = (processor_seconds("self") - clients) * per_million;
-        tell(name, work, bytes, load.in_flight, &measured);
-        let in_flight = match load.work {
-            Work::Write { batch, .. } => load.in_flight * batch,
-            Work::Read => load.in_flight,
-        };
-        report.add(row(work, bytes, in_flight, name), sample);
+        measure_load(arguments, name, &cluster, &connections, load, report).await?;
     }
     drop(connections);
     if arguments.does("fetch") && system == System::SeachangeKafka {
@@ -215,8 +235,38 @@ async fn measure(arguments: &Arguments, system: System, report: &mut Report) -> 
     }
     // Failover with Kafka clients is tested by `cargo xtask kafka` instead.
     if arguments.does("kill") && system != System::SeachangeKafka {
-        killed(arguments, system, &mut cluster, report).await?;
+        killed(arguments, name, &mut cluster, report).await?;
     }
+    Ok(())
+}
+
+async fn measure_load(
+    arguments: &Arguments,
+    name: &str,
+    cluster: &Cluster,
+    connections: &[Connection],
+    load: Load,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let (work, bytes) = match load.work {
+        Work::Write { bytes, batch: 1 } => ("write", bytes),
+        Work::Write { bytes, .. } => ("batch", bytes),
+        Work::Read => ("read", arguments.bytes[0]),
+        Work::Transfer | Work::SetProperty => anyhow::bail!("the peers cannot run {:?}", load.work),
+    };
+    let (nodes, clients) = (cluster.processor_seconds(), processor_seconds("self"));
+    let began = std::time::Instant::now();
+    let measured = load::run(load, arguments.length(), connections, async || ()).await?;
+    let per_million = 1e6 / (measured.per_second * began.elapsed().as_secs_f64()).max(1.0);
+    let mut sample = sample(&measured, cluster);
+    sample.nodes_cpu_s_per_million = (cluster.processor_seconds() - nodes) * per_million;
+    sample.clients_cpu_s_per_million = (processor_seconds("self") - clients) * per_million;
+    tell(name, work, bytes, load.in_flight, &measured);
+    let in_flight = match load.work {
+        Work::Write { batch, .. } => load.in_flight * batch,
+        Work::Read | Work::Transfer | Work::SetProperty => load.in_flight,
+    };
+    report.add(row(work, bytes, in_flight, name), sample);
     Ok(())
 }
 
@@ -263,12 +313,7 @@ fn loads(arguments: &Arguments, system: System) -> Vec<Load> {
 }
 
 /// Kills the leader under load. The clients know all nodes, as they would in production.
-async fn killed(
-    arguments: &Arguments,
-    system: System,
-    cluster: &mut Cluster,
-    report: &mut Report,
-) -> anyhow::Result<()> {
+async fn killed(arguments: &Arguments, name: &str, cluster: &mut Cluster, report: &mut Report) -> anyhow::Result<()> {
     let connections = cluster.connect(arguments.connections, false).await?;
     let leader = cluster.leader().await?;
     let bytes = arguments.bytes[0];
@@ -283,9 +328,9 @@ async fn killed(
         node.kill();
     })
     .await?;
-    tell(system.name(), "leader killed", bytes, KILLED_IN_FLIGHT, &measured);
+    tell(name, "leader killed", bytes, KILLED_IN_FLIGHT, &measured);
     let sample = sample(&measured, cluster);
-    report.add(row("leader killed", bytes, KILLED_IN_FLIGHT, system.name()), sample);
+    report.add(row("leader killed", bytes, KILLED_IN_FLIGHT, name), sample);
     Ok(())
 }
 

@@ -12,13 +12,16 @@ use std::process::Command;
 use anyhow::Context;
 use bytes::Bytes;
 
+use self::seachange::Site;
 use self::tls::Tls;
 use crate::processes::Process;
 
 /// The paths of the programs under test.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Programs {
     pub seachange: PathBuf,
+    /// Additional flags of `seachange serve`.
+    pub serve_flags: Vec<String>,
     /// The package directory of the benchmark application.
     pub application: PathBuf,
     pub etcd: PathBuf,
@@ -121,7 +124,7 @@ impl System {
     pub async fn start(self, programs: &Programs, place: &Path) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| match self {
             System::Seachange | System::SeachangeTls | System::SeachangeKafka => {
-                seachange::start(programs, place, nodes, NODES, tls).await
+                seachange::start(programs, place, nodes, &Site::on_loopback(NODES)?, tls).await
             }
             System::Etcd | System::EtcdTls => etcd::start(programs, place, nodes, tls).await,
             System::NatsSync => nats::start(programs, place, nodes, true).await,
@@ -134,8 +137,13 @@ impl System {
 impl Cluster {
     /// Starts `count` Seachange nodes with empty data directories under `place`.
     pub async fn of_seachange(programs: &Programs, place: &Path, count: usize) -> anyhow::Result<Cluster> {
+        Cluster::of_seachange_at(programs, place, &Site::on_loopback(count)?).await
+    }
+
+    /// Starts one Seachange node at each site, with empty data directories under `place`.
+    pub async fn of_seachange_at(programs: &Programs, place: &Path, sites: &[Site]) -> anyhow::Result<Cluster> {
         let start = async |place: &Path, nodes: &mut Vec<Process>, tls: Option<&Tls>| {
-            seachange::start(programs, place, nodes, count, tls).await
+            seachange::start(programs, place, nodes, sites, tls).await
         };
         Cluster::start(System::Seachange, place, start).await
     }
@@ -231,6 +239,16 @@ impl Cluster {
 // Large futures are boxed. A request's future is as large as its largest variant, and is moved for every request of
 // every system.
 impl Connection {
+    /// Returns the Seachange client, for workloads that the other systems do not have.
+    pub fn seachange(&self) -> anyhow::Result<&seachange::Connection> {
+        match self {
+            Connection::Seachange(connection) => Ok(connection),
+            Connection::Kafka(_) | Connection::Etcd(_) | Connection::Nats(_) => {
+                anyhow::bail!("this workload needs Seachange's client protocol")
+            }
+        }
+    }
+
     /// Writes a value and waits until it is acknowledged.
     pub async fn write(&mut self, key: &str, value: Bytes) -> anyhow::Result<()> {
         match self {
