@@ -59,8 +59,11 @@ usage: cargo xtask TASK
   dist          build the binary archive, the Debian package and the container image in target/dist
   dist-test     test those artifacts, `cargo install --git` and `cargo package` (or run the named tests)
   peers         compare throughput, latency and resource use with etcd and NATS JetStream (accepts the flags of bench/)
+                (--summary: only four write loads, with their ratios)
                 (kafka: measure the Kafka port, transactions, tiered storage and restarts instead)
-  growth        measure how cost scales with nodes, documents, applications, log size and deleted rows; also stream reads";
+  growth        measure scaling, stream reads, failover, tail latency, background work and network delay (--only NAMES)
+                peers and growth measure a release build or the binary in SEACHANGE, beside the latest release
+                (--baseline BINARY: beside that binary instead; --no-baseline: alone)";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -1,18 +1,22 @@
 //! Benchmarks Seachange against other systems: installs their binaries, builds `bench/` and runs it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
 
 use crate::clients::pip_install;
+use crate::releases::LATEST;
+
+/// The flag that omits the comparison with the latest release. It is not passed to the benchmark.
+const NO_BASELINE: &str = "--no-baseline";
 
 /// Runs the comparison with other systems. `flags` are passed to the benchmark.
 pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     if flags.first().is_some_and(|first| first == "kafka") {
         return kafka(root, &flags[1..]);
     }
-    let mut bench = prepare(root, "peers")?;
+    let mut bench = prepare(root, "peers", flags)?;
     let python = root.join("target/peers/python");
     bench
         .arg("--etcd")
@@ -20,8 +24,7 @@ pub fn run(root: &Path, flags: &[String]) -> anyhow::Result<()> {
         .arg("--nats")
         .arg(python.join("bin/nats-server"))
         .arg("--out")
-        .arg(root.join("target/peers"))
-        .args(flags);
+        .arg(root.join("target/peers"));
     run_checked(&mut bench, "the benchmark")
 }
 
@@ -31,13 +34,7 @@ fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     let (scripts, work_dir) = (root.join("bench/kafka"), root.join("target/peers/kafka"));
     let python = work_dir.join("python");
     pip_install(&scripts.join("requirements.txt"), &work_dir, &python)?;
-    let binary = match std::env::var_os("SEACHANGE") {
-        Some(binary) => root.join(binary),
-        None => {
-            run_checked(cargo(root).args(["build", "--quiet", "--release"]), "seachange")?;
-            root.join("target/release/seachange")
-        }
-    };
+    let binary = current_binary(root)?;
     let mut bench = Command::new("python3");
     bench.env("PYTHONPATH", &python).arg("-B").arg(scripts.join("main.py"));
     bench.arg("--seachange").arg(binary);
@@ -48,19 +45,44 @@ fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
 
 /// Measures how Seachange's own costs scale. `flags` are passed to the benchmark.
 pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
-    let mut bench = prepare(root, "growth")?;
-    bench
-        .arg("--counter")
-        .arg(root.join("apps/counter-wat"))
-        .arg("--queue")
-        .arg(root.join("apps/queue-wat"))
-        .args(flags);
-    run_checked(&mut bench, "the benchmark")
+    run_checked(&mut prepare(root, "growth", flags)?, "the benchmark")
 }
 
-/// Installs the prerequisites and builds Seachange. Returns the command that runs the benchmark, with the arguments
-/// that both subcommands share.
-fn prepare(root: &Path, subcommand: &str) -> anyhow::Result<Command> {
+/// Returns the binary that `SEACHANGE` names, or else builds an optimized one.
+fn current_binary(root: &Path) -> anyhow::Result<PathBuf> {
+    if let Some(binary) = std::env::var_os("SEACHANGE") {
+        return Ok(root.join(binary));
+    }
+    run_checked(cargo(root).args(["build", "--quiet", "--release"]), "seachange")?;
+    Ok(root.join("target/release/seachange"))
+}
+
+/// Returns an optimized binary of the latest release, which is built on first use. The binaries in `target/releases`
+/// are unsuitable, because they may have been built in the development profile.
+fn baseline_binary(root: &Path) -> anyhow::Result<PathBuf> {
+    let version = LATEST.version;
+    let binary = root.join(format!("target/peers/seachange-{version}"));
+    if binary.exists() {
+        return Ok(binary);
+    }
+    let checkout = LATEST.check_out(root, &root.join("target/peers/baseline"))?;
+    let checkout = checkout.with_context(|| {
+        format!("cannot build release {version} without its sources. Pass --baseline BINARY or {NO_BASELINE}.")
+    })?;
+    eprintln!("building release {version} as the baseline, which takes several minutes; {NO_BASELINE} skips it");
+    let build = ["build", "--quiet", "--release", "--bin", "seachange"];
+    run_checked(checkout.cargo().args(build), "building the baseline")?;
+    // Renamed when it is complete, so that an interrupted run leaves no truncated binary.
+    let partial = root.join("target/peers/baseline.partial");
+    std::fs::copy(checkout.directory.join("target/release/seachange"), &partial)?;
+    std::fs::rename(partial, &binary)?;
+    std::fs::remove_dir_all(&checkout.directory)?;
+    Ok(binary)
+}
+
+/// Installs the prerequisites and provides the binaries. Returns the command that runs the benchmark, with `flags` and
+/// the arguments that both subcommands share.
+fn prepare(root: &Path, subcommand: &str, flags: &[String]) -> anyhow::Result<Command> {
     let work_dir = root.join("target/peers");
     let python = work_dir.join("python");
     std::fs::create_dir_all(&work_dir)?;
@@ -75,8 +97,6 @@ fn prepare(root: &Path, subcommand: &str) -> anyhow::Result<Command> {
         run_checked(&mut pip, "installing the other systems' binaries with python3 and pip")?;
         std::fs::copy(&requirements, &installed)?;
     }
-    let mut build = cargo(root);
-    run_checked(build.args(["build", "--quiet", "--release"]), "seachange")?;
     let mut bench = cargo(root);
     bench
         .args([
@@ -91,11 +111,14 @@ fn prepare(root: &Path, subcommand: &str) -> anyhow::Result<Command> {
         .env("CARGO_TARGET_DIR", work_dir.join("build"))
         .env("PROTOC", python.join("bin/protoc"))
         .arg("--seachange")
-        .arg(root.join("target/release/seachange"))
-        .arg("--application")
-        .arg(root.join("apps/bench-1"))
+        .arg(current_binary(root)?)
         .arg("--place")
-        .arg(work_dir.join("data"));
+        .arg(work_dir.join("data"))
+        .args(flags.iter().filter(|flag| *flag != NO_BASELINE));
+    let mut names = flags.iter().filter_map(|flag| flag.split('=').next());
+    if !names.any(|name| ["--baseline", NO_BASELINE, "--help", "-h"].contains(&name)) {
+        bench.arg("--baseline").arg(baseline_binary(root)?);
+    }
     Ok(bench)
 }
 
