@@ -7,6 +7,7 @@ use wasmtime::{
 use super::abi::{Function, Input, Output};
 use super::costs::ABI_VERSION;
 use super::guest::{Aborted, Guest, Handles};
+use super::module::Exports;
 use super::{Module, lend, messages};
 use crate::PrepareError;
 use crate::guest_log::{Diagnostics, TrapDetails};
@@ -43,11 +44,35 @@ struct AbortDetails {
 /// The guest's exported functions. They are stored apart from the sandbox so that a call can borrow one, because
 /// cloning one costs about as much as entering the guest.
 struct Functions {
-    abi_version: TypedFunc<(), i32>,
     buffer: TypedFunc<u32, u32>,
-    apply: TypedFunc<(u32, u32), i64>,
-    query: TypedFunc<(u32, u32), i64>,
-    migrate: TypedFunc<(u32, u32), i64>,
+    /// The function that handled the last call. It is looked up on demand, because a node's instance runs only one kind of
+    /// call, and each lookup checks the function's type.
+    handler: Option<(Function, Handler)>,
+    linked: wasmtime::Instance,
+    exports: Exports,
+}
+
+/// The type of `apply`, `query` and `migrate`.
+type Handler = TypedFunc<(u32, u32), i64>;
+
+impl Functions {
+    #[inline]
+    fn handler(&mut self, function: Function, store: &mut Store<Guest>) -> Result<&Handler, CallAbort> {
+        self.handler.take_if(|(known, _)| *known != function);
+        match &mut self.handler {
+            Some((_, handler)) => Ok(handler),
+            none => {
+                let export = match function {
+                    Function::Apply => &self.exports.apply,
+                    Function::Query => &self.exports.query,
+                    Function::Migrate => &self.exports.migrate,
+                };
+                let instance = self.linked;
+                let handler = Exported { instance, store }.function(export)?;
+                Ok(&none.insert((function, handler)).1)
+            }
+        }
+    }
 }
 
 /// The reason that a call into the guest returned no result.
@@ -91,8 +116,13 @@ impl Instance {
         let mut instance = Instance::start(module).map_err(|ending| failed("starting it", ending))?;
         let Instance { sandbox, functions, .. } = &mut instance;
         sandbox.refuel().map_err(|ending| failed("abi_version", ending))?;
-        let (version, _) = sandbox
-            .enter(&functions.abi_version, ())
+        let mut find = Exported {
+            instance: functions.linked,
+            store: &mut sandbox.store,
+        };
+        let (version, _) = find
+            .function::<(), i32>(&module.exports.abi_version)
+            .and_then(|abi_version| sandbox.enter(&abi_version, ()))
             .map_err(|ending| failed("abi_version", ending))?;
         if version != ABI_VERSION {
             return Err(PrepareError::AbiVersion {
@@ -159,7 +189,7 @@ impl Instance {
 
     /// Runs a call, and returns its reply or refusal with the remaining fuel.
     fn outcome(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, i64), CallAbort> {
-        let (sandbox, functions) = (&mut self.sandbox, &self.functions);
+        let (sandbox, functions) = (&mut self.sandbox, &mut self.functions);
         let too_long = || CallAbort::Engine("a call's input is longer than the machine's limits allow".into());
         let input = Input::of(call, &mut self.head).ok_or_else(too_long)?;
         let length = u32::try_from(input.bytes()).map_err(|_| too_long())?;
@@ -167,11 +197,7 @@ impl Instance {
         let (pointer, _) = sandbox.enter(&functions.buffer, length)?;
         sandbox.fill(pointer, &input)?;
 
-        let function = match Function::of(call) {
-            Function::Apply => &functions.apply,
-            Function::Query => &functions.query,
-            Function::Migrate => &functions.migrate,
-        };
+        let function = functions.handler(Function::of(call), &mut sandbox.store)?;
         let (packed, left) = lend::lend(context, || sandbox.enter(function, (pointer, length)))?;
         let output = Output::read(sandbox.handles.memory.data(&sandbox.store), packed);
         let outcome = match output.ok_or(CallAbort::Trap(Trap::Guest))? {
@@ -196,11 +222,10 @@ impl Instance {
             depth: find.global(&exports.depth)?,
         };
         let functions = Functions {
-            abi_version: find.function(&exports.abi_version)?,
             buffer: find.function(&exports.buffer)?,
-            apply: find.function(&exports.apply)?,
-            query: find.function(&exports.query)?,
-            migrate: find.function(&exports.migrate)?,
+            handler: None,
+            linked,
+            exports: *exports,
         };
         let start = exports.start.as_ref().map(|start| find.function::<(), ()>(start));
         let start = start.transpose()?;

@@ -23,6 +23,7 @@ pub(crate) struct Module {
 }
 
 /// Exports of a module, looked up once.
+#[derive(Clone, Copy)]
 pub(super) struct Exports {
     pub(super) memory: ModuleExport,
     pub(super) budget: ModuleExport,
