@@ -27,6 +27,8 @@ pub(super) struct Layer {
     /// The storage for documents and long keys.
     packed: Arena,
     order: RwLock<Order>,
+    /// The sorted ids of the tables that have a row in this layer.
+    tables: Vec<TableId>,
 }
 
 /// The positions of a layer's rows, sorted by key.
@@ -59,6 +61,10 @@ impl Layer {
     /// Adds a row for a key that is not yet in this layer, and returns its position.
     pub(super) fn push(&mut self, full_key: &HashedKey, row: Option<Hashed>) -> u32 {
         self.bytes += cost(full_key, row.as_ref());
+        let (table, _) = parts(full_key);
+        if let Err(position) = self.tables.binary_search(&table) {
+            self.tables.insert(position, table);
+        }
         let key = StoredKey::new(full_key, |full_key| self.packed.copy(full_key, self.bytes));
         let row = packed(&mut self.packed, row, self.bytes);
         self.rows.push((key, row));
@@ -78,6 +84,7 @@ impl Layer {
     pub(super) fn cleared(mut self) -> Layer {
         self.rows.clear();
         self.packed.clear();
+        self.tables.clear();
         self.bytes = 0;
         *self.order.get_mut() = Order::default();
         self
@@ -107,7 +114,13 @@ impl Layer {
             .collect()
     }
 
-    pub(super) fn ordered(&self) -> Ordered<'_> {
+    /// Returns the rows in key order, or `None` if the layer has no row of `table`. A scan of a table that is rarely
+    /// written therefore neither sorts the other tables' rows nor waits for a checkpoint that sorts them.
+    pub(super) fn ordered_if_has(&self, table: TableId) -> Option<Ordered<'_>> {
+        self.tables.binary_search(&table).is_ok().then(|| self.ordered())
+    }
+
+    fn ordered(&self) -> Ordered<'_> {
         // Use a recursive read lock. A scan's visitor may read this layer again, and would otherwise deadlock with a
         // waiting writer.
         let order = self.order.read_recursive();
@@ -414,6 +427,21 @@ mod tests {
         assert_eq!(add(0..STATE_MERGE_RATIO), 0);
         assert_eq!(add(1000..1001), 1);
         assert_eq!(add(2000..2002), 0);
+    }
+
+    #[test]
+    fn scan_of_other_table_does_not_sort() {
+        let mut layer = Layer::default();
+        set(&mut layer, 3, b"a", None);
+        set(&mut layer, 1, b"b", None);
+        assert!(layer.ordered_if_has(TableId(2)).is_none());
+        assert_eq!(layer.order.read().known(), 0);
+        assert!(
+            [1, 3]
+                .iter()
+                .all(|table| layer.ordered_if_has(TableId(*table)).is_some())
+        );
+        assert!(layer.cleared().ordered_if_has(TableId(1)).is_none());
     }
 
     #[test]

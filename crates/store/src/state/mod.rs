@@ -278,8 +278,8 @@ impl StateRead for State {
         }
         // The rows of earlier checkpoints are already in the backend.
         let layers = [
-            Some(self.rows.dirty().ordered()),
-            self.frozen.as_ref().map(|frozen| frozen.ordered()),
+            self.rows.dirty().ordered_if_has(table),
+            self.frozen.as_ref().and_then(|frozen| frozen.ordered_if_has(table)),
         ];
         let scan = Scan {
             backend: &*self.backend,
