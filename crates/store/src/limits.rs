@@ -20,6 +20,9 @@ pub const LOG_APPEND_BYTES_MAX: usize = 512 << 20;
 /// The number of bytes that are zeroed between two syncs when a segment is preallocated. Small steps avoid delaying
 /// commits.
 pub const LOG_PREPARE_STEP_BYTES: usize = 1 << 20;
+/// The size of one write of zeros. Linux caches a larger write as one folio, and later visits each of its blocks for every
+/// append and sync.
+pub const LOG_PREPARE_WRITE_BYTES: usize = 32 << 10;
 /// The size of one read from a log segment.
 pub const LOG_READ_BYTES: usize = 4 << 20;
 /// The duration of a log sync that triggers a warning.

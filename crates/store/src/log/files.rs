@@ -9,7 +9,7 @@ use environment::channel::mpsc;
 use environment::{Disk, Environment, File};
 
 use super::segment;
-use crate::limits::LOG_PREPARE_STEP_BYTES;
+use crate::limits::{LOG_PREPARE_STEP_BYTES, LOG_PREPARE_WRITE_BYTES};
 
 /// A zero-filled file for the next segment.
 pub(super) struct Prepared {
@@ -92,14 +92,15 @@ impl Files {
 fn prepare(disk: &dyn Disk, directory: &Path, sequence: u64, segment_bytes: u32) -> io::Result<Prepared> {
     let path = segment::path(directory, sequence);
     let file = disk.create_new(&path)?;
-    let zeros = vec![0; LOG_PREPARE_STEP_BYTES.min(segment_bytes as usize)];
-    let mut at = 0;
-    while at < u64::from(segment_bytes) {
-        let step = zeros.len().min((u64::from(segment_bytes) - at) as usize);
-        file.write_all_at(&zeros[..step], at)?;
+    let bytes = segment_bytes as usize;
+    let zeros = vec![0; LOG_PREPARE_WRITE_BYTES];
+    for start in (0..bytes).step_by(LOG_PREPARE_STEP_BYTES) {
+        let end = bytes.min(start + LOG_PREPARE_STEP_BYTES);
+        for at in (start..end).step_by(zeros.len()) {
+            file.write_all_at(&zeros[..zeros.len().min(end - at)], at as u64)?;
+        }
         // Sync in steps, because one large sync would delay concurrent commits.
         file.sync_data()?;
-        at += step as u64;
     }
     disk.sync_dir(directory)?;
     Ok(Prepared {
