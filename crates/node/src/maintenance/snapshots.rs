@@ -11,6 +11,7 @@ use tracing::warn;
 use crate::background::StateWatch;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
 use crate::raft::Group;
+use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::STOPPING;
 use crate::storage::maintenance::Maintenance;
 
@@ -21,6 +22,7 @@ pub async fn run(
     maintenance: Maintenance,
     group: Group,
     log: Log,
+    disk_space: DiskSpace,
     applied_bytes: Arc<AtomicU64>,
     configured_interval_bytes: u64,
 ) {
@@ -43,7 +45,7 @@ pub async fn run(
         if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
             group.purge(through).await;
         }
-        if pending_bytes < interval_bytes {
+        if pending_bytes < interval_bytes || may_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve()) {
             continue;
         }
         match maintenance.create().await {
@@ -83,9 +85,17 @@ fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn
     Some(Index(enough))
 }
 
+/// Returns whether a snapshot that is due can wait until the log has grown by twice the size of the last, large snapshot.
+/// A node then writes at most half a byte of snapshot for each byte of log, as long as its state does not grow.
+///
+/// The disk must have space for twice the next snapshot, which is assumed to have grown by the size of the log.
+fn may_postpone(pending_bytes: u64, last_bytes: u64, free_bytes: u64) -> bool {
+    last_bytes >= SNAPSHOT_LARGE_BYTES && pending_bytes / 2 < last_bytes && free_bytes / 2 >= last_bytes + pending_bytes
+}
+
 /// Returns the number of log bytes after which the next snapshot is due, given the size of the last snapshot. After a
-/// large snapshot, the interval is at least half of its size. A node therefore writes at most twice as many snapshot
-/// bytes as log bytes, regardless of the size of its state.
+/// large snapshot, the interval is at least half of its size. Even on a small disk, a node therefore writes at most twice
+/// as many snapshot bytes as log bytes.
 fn snapshot_interval_bytes(configured: u64, last_bytes: u64) -> u64 {
     match last_bytes {
         0..SNAPSHOT_LARGE_BYTES => configured,
@@ -108,6 +118,15 @@ mod tests {
         assert_eq!(check(0, 4 * LOG_KEEP_BYTES_MIN), Some(68));
         assert_eq!(check(0, u64::MAX), None);
         assert_eq!(check(120, 1), None);
+    }
+
+    #[test]
+    fn large_snapshot_waits_if_disk_has_space() {
+        const GIB: u64 = 1 << 30;
+        assert!(may_postpone(2 * GIB - 1, GIB, 6 * GIB));
+        assert!(!may_postpone(2 * GIB, GIB, u64::MAX));
+        assert!(!may_postpone(GIB, GIB, 4 * GIB - 1));
+        assert!(!may_postpone(1, SNAPSHOT_LARGE_BYTES - 1, u64::MAX));
     }
 
     #[test]

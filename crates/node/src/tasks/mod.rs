@@ -163,6 +163,7 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
         maintenance(),
         group(),
         log(),
+        node.disk_space.clone(),
         applied_bytes,
         interval_bytes,
     );
