@@ -63,6 +63,14 @@ pub const ENTRY_PACK_BYTES: usize = 1 << 20;
 pub const APPEND_ENTRIES_MAX: u64 = 512;
 /// Maximum size of the entries in one read from the log.
 pub const APPEND_BYTES_MAX: usize = 4 << 20;
+/// Maximum interval between two append requests at which a stream counts as busy. Only a busy stream is delayed.
+pub const APPEND_BUSY_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum delay of a new commit index, and of the entries for a follower that the quorum does not need.
+pub const APPEND_DELAY_MAX: Duration = Duration::from_millis(4);
+/// Number of consecutive acknowledgements of committed entries after which a follower's entries are delayed.
+pub const LATE_RESPONSES_MIN: u32 = 3;
+/// Number of such acknowledgements after which the follower receives its entries without delay again.
+pub const LATE_RESPONSES_MAX: u32 = 64;
 
 /// Maximum size of the entries queued in memory for the applier. Further entries are read back from the log.
 pub const APPLY_QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -70,6 +78,8 @@ pub const APPLY_QUEUE_BYTES_MAX: usize = 64 << 20;
 pub const APPLY_QUEUE_ENTRIES_MAX: usize = 65_536;
 /// Maximum number of entries applied while holding the state lock once.
 pub const APPLY_BATCH_MAX: usize = 64;
+/// Time for which a follower collects committed entries after it has applied a batch, unless a read waits for them.
+pub const APPLY_DELAY_MAX: Duration = Duration::from_millis(4);
 /// Retry interval of a parked applier, unless it is woken earlier.
 pub const PARK_RETRY: Duration = Duration::from_millis(200);
 /// Size of the dirty rows that triggers a checkpoint.
@@ -113,6 +123,11 @@ pub const TIMEOUT_SCALE_MAX: u32 = 10;
 pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of recent elections that are retained.
 pub const ELECTIONS_MAX: usize = 1000;
+/// Delay between attempts to connect to a leader whose connection has closed.
+pub const SUCCESSION_PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// Number of such attempts between the campaigns of successive voters. They take longer than an election, so that two
+/// voters rarely split the vote.
+pub const SUCCESSION_TURN_PROBES: usize = 3;
 /// Range over which followers stagger their elections after the leader's process has exited, in milliseconds.
 pub const SUCCESSION_SPREAD_MS: u64 = 100;
 /// Number of such early election attempts before a follower falls back to the normal election timeout.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use environment::channel::{mpsc, oneshot};
-use environment::{Disk, Environment, Instant};
+use environment::{Disk, Environment, Instant, timeout};
 use futures::future::{Either, select};
 use host::{Host, RehearsalHost};
 use machine::{Index, Level, Output, RowSums, Scanned, Stop, World};
@@ -18,7 +18,9 @@ use store::state::{Backend, View};
 use store::streams::{Streams, Trimmed};
 use tracing::info;
 
-use crate::limits::{APPEND_BYTES_MAX, APPLY_BATCH_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX};
+use crate::limits::{
+    APPEND_BYTES_MAX, APPLY_BATCH_MAX, APPLY_DELAY_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX,
+};
 use crate::metrics::Metrics;
 use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
 use crate::state::applied_state::{AppliedState, AppliedSummary};
@@ -107,9 +109,11 @@ impl Applier {
         };
         let queue = self.queue.clone();
         loop {
+            let mut may_delay = false;
             let end = futures::select_biased! {
                 message = futures::FutureExt::fuse(messages.recv()) => self.handle_message(message, &mut checkpoints).await,
                 batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
+                    may_delay = !batch.has_proposer();
                     self.apply_batch(batch, &mut messages, &mut checkpoints).await
                 },
             };
@@ -119,6 +123,11 @@ impl Applier {
                 Some(End::Halted(reason)) => return Err(ApplierError::Halted(reason)),
             }
             self.checkpoint_if_due(&mut checkpoints)?;
+            // No client waits for a follower's replies, and one larger batch costs less than a wake-up for each entry.
+            if may_delay && queue.waiting().0 == 0 {
+                let awaited = self.applied_state.applied.awaited();
+                timeout(&self.environment, APPLY_DELAY_MAX, awaited).await.ok();
+            }
         }
     }
 

@@ -18,6 +18,9 @@ const KIND_BLANK: u8 = 0;
 const KIND_MACHINE: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 
+/// The maximum encoded size of an entry's index, term, kind and length.
+const ENTRY_HEADER_BYTES_MAX: usize = 32;
+
 /// Converts an entry to a log record.
 pub fn to_record(entry: Entry) -> Record {
     let (index, term) = from_log_id(&entry.log_id);
@@ -112,7 +115,11 @@ fn take_vote(reader: &mut Reader<'_>) -> Result<Vote, Error> {
 }
 
 pub fn encode_append(request: AppendEntriesRequest<Types>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(256);
+    let bytes = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(Payload(payload)) => ENTRY_HEADER_BYTES_MAX + payload.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_HEADER_BYTES_MAX,
+    };
+    let mut out = Vec::with_capacity(256 + request.entries.iter().map(bytes).sum::<usize>());
     put_vote(&request.vote, &mut out);
     put_log_id(request.prev_log_id.as_ref(), &mut out);
     put_log_id(request.leader_commit.as_ref(), &mut out);

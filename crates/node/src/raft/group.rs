@@ -17,6 +17,7 @@ use store::log::{Log, Record};
 use super::codec;
 use super::log_store::LogStore;
 use super::network::NetworkFactory;
+use super::pacing::LogPositions;
 use super::queue::Queue;
 use super::state_machine::StateMachine;
 use super::types::{Applied, LogId, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
@@ -56,6 +57,7 @@ pub struct GroupParts {
 pub struct Group {
     raft: Handle,
     callers: Callers,
+    positions: Arc<LogPositions>,
 }
 
 /// The reason that the Raft group could not be started.
@@ -178,10 +180,14 @@ impl Group {
         };
         let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.peers.metrics().clone());
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
-        let raft = Raft::new(node, config, NetworkFactory(callers.clone()), store, machine)
-            .await
-            .map_err(start_error)?;
-        Ok(Group { raft, callers })
+        let positions = store.positions.clone();
+        let network = NetworkFactory(callers.clone(), positions.clone());
+        let raft = Raft::new(node, config, network, store, machine).await;
+        Ok(Group {
+            raft: raft.map_err(start_error)?,
+            callers,
+            positions,
+        })
     }
 
     pub(super) fn handle(&self) -> &Handle {
@@ -190,6 +196,10 @@ impl Group {
 
     pub(super) fn metrics(&self) -> &Metrics {
         self.callers.peers().metrics()
+    }
+
+    pub(super) fn peers(&self) -> &Peers {
+        self.callers.peers()
     }
 
     /// Returns an RPC client for `node` that shares the connection used for heartbeats and votes.
@@ -278,6 +288,15 @@ impl Group {
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(GroupError::NotLeader),
             Err(error) => Err(GroupError::Refused(error.to_string())),
         }
+    }
+
+    /// Like [`Group::read_index`], but also sends the followers any delayed entries and commit index, because the caller
+    /// will wait until it has applied that index.
+    ///
+    /// # Errors
+    /// As for [`Group::read_index`].
+    pub async fn read_index_for_follower(&self) -> Result<Index, GroupError> {
+        self.read_index().await.inspect(|_| self.positions.expedite())
     }
 
     /// Returns this node's current view of the group.
@@ -458,13 +477,6 @@ impl Group {
     pub async fn transfer_leadership(&self, to: NodeId) {
         // The caller checks the result in the view.
         self.raft.trigger().transfer_leader(to.0).await.ok();
-    }
-
-    /// Starts an election with a pre-vote, which succeeds only if a majority has not heard from the leader within its
-    /// lease.
-    pub(super) async fn elect_if_missed(&self) {
-        // The caller checks the result in the view.
-        self.raft.trigger().elect(true).await.ok();
     }
 
     /// Notifies Raft of a new snapshot, so that it purges the log before that snapshot.

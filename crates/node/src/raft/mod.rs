@@ -9,6 +9,7 @@ mod group_watch;
 mod leader_calls;
 mod log_store;
 mod network;
+mod pacing;
 mod queue;
 mod responses;
 mod runtime;

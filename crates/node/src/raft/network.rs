@@ -26,8 +26,9 @@ use tokio::io::{AsyncWriteExt, BufReader, WriteHalf};
 use tracing::debug;
 
 use super::codec;
+use super::pacing::{LogPositions, Pacer};
 use super::responses::{Appended, InFlight, Responses};
-use super::types::Types;
+use super::types::{Types, to_index};
 use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
 use crate::metrics::PeerMetrics;
 use crate::metrics::debug_log::ELECTION;
@@ -40,17 +41,17 @@ type Rpc<T> = Result<T, RPCError<Types>>;
 
 /// Creates the network clients for other members. Small messages share a persistent connection, so an election does not
 /// have to wait for one.
-pub struct NetworkFactory(pub Callers);
+pub(super) struct NetworkFactory(pub Callers, pub Arc<LogPositions>);
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Network {
-        Network::new(&self.0, target, node, true)
+        Network::new(&self.0, target, node, Some(self.1.clone()))
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Network {
-        Network::new(&self.0, target, node, false)
+        Network::new(&self.0, target, node, None)
     }
 }
 
@@ -60,13 +61,13 @@ pub struct Network {
     target: NodeId,
     address: String,
     caller: Caller,
-    /// Whether entries are pipelined on a dedicated connection.
-    pipelined: bool,
+    /// Set if entries are pipelined on a dedicated connection.
+    pipelined: Option<Arc<LogPositions>>,
     metrics: Arc<PeerMetrics>,
 }
 
 impl Network {
-    fn new(callers: &Callers, target: u64, node: &BasicNode, pipelined: bool) -> Network {
+    fn new(callers: &Callers, target: u64, node: &BasicNode, pipelined: Option<Arc<LogPositions>>) -> Network {
         let (target, address, peers) = (NodeId(target), node.addr.clone(), callers.peers());
         let caller = callers.to(target, &address);
         Network {
@@ -120,7 +121,7 @@ impl Network {
     }
 
     /// Sends requests without waiting for earlier responses, and returns the outcomes in request order.
-    async fn pipeline<'s, S>(&'s self, mut input: S) -> Rpc<BoxStream<'s, Appended>>
+    async fn pipeline<'s, S>(&'s self, mut input: S, positions: Arc<LogPositions>) -> Rpc<BoxStream<'s, Appended>>
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -143,12 +144,17 @@ impl Network {
         let (sent, in_flight) = mpsc::unbounded_channel();
         let clock = self.peers.environment().clock.clone();
         let requests = futures::stream::iter([first]).chain(input);
-        let mut sending = Box::pin(send_appends(requests, write, sent, clock, is_outdated).fuse());
+        let pacer = Arc::new(Pacer::new(self.peers.environment().clone(), positions));
+        let mut sending = Box::pin(send_appends(requests, write, sent, clock, pacer.clone(), is_outdated).fuse());
         let responses = Responses::new(read, in_flight, self.peers.environment().clone(), self.metrics.clone());
         let responses = futures::stream::unfold(responses, |mut responses| async move {
             Some((responses.next().await?, responses))
         });
-        let mut responses = Box::pin(responses);
+        let mut responses = Box::pin(responses.inspect(move |outcome| {
+            if let Ok(Ok(Some(matched))) = outcome {
+                pacer.record_acknowledgement(to_index(matched.index));
+            }
+        }));
         // Drive the sending from the response stream, not from a separate task. Once the responses fail, openraft may
         // purge entries that a further request would read.
         Ok(Box::pin(futures::stream::poll_fn(move |context| {
@@ -175,7 +181,7 @@ impl Network {
     }
 }
 
-/// Sends requests as they arrive, and reports the range and send time of each to `sent`. If the certificate or the
+/// Sends requests at the pace of `pacer`, and reports the range and send time of each to `sent`. If the certificate or the
 /// trusted CAs change, it stops as if the connection had broken, so that a distrusted member receives no further
 /// entries.
 async fn send_appends(
@@ -183,12 +189,16 @@ async fn send_appends(
     mut write: WriteHalf<Box<dyn Stream>>,
     sent: mpsc::UnboundedSender<InFlight>,
     clock: Arc<dyn Clock>,
+    pacer: Arc<Pacer>,
     is_outdated: impl Fn() -> bool,
 ) {
     futures::pin_mut!(requests);
     let mut out = BytesMut::new();
     while let Some(request) = requests.next().await {
-        let mut in_flight = InFlight::new(&request, clock.now());
+        let now = clock.now();
+        let last = request.entries.last().map(|entry| to_index(entry.log_id.index));
+        let delay = last.and_then(|last| pacer.record_request(last, now));
+        let mut in_flight = InFlight::new(&request, now);
         let frame = Frame::new(Kind::AppendStream, 0, codec::encode_append(request));
         frames::put(&frame, &mut out);
         in_flight.bytes = out.len();
@@ -200,6 +210,9 @@ async fn send_appends(
             break;
         }
         out.clear();
+        if let Some(delay) = delay {
+            pacer.wait(delay).await;
+        }
     }
     // Signal the end of the stream to the peer.
     write.shutdown().await.ok();
@@ -232,10 +245,9 @@ impl RaftNetworkV2<Types> for Network {
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        if self.pipelined {
-            Box::pin(self.pipeline(input))
-        } else {
-            stream_append_sequential(self, input, option)
+        match self.pipelined.clone() {
+            Some(positions) => Box::pin(self.pipeline(input, positions)),
+            None => stream_append_sequential(self, input, option),
         }
     }
 
@@ -389,7 +401,7 @@ mod tests {
             metrics,
             machine::LEVEL_MAX,
         );
-        let mut network = NetworkFactory(Callers::new(peers))
+        let mut network = NetworkFactory(Callers::new(peers), Arc::default())
             .new_client(2, &BasicNode::new(address))
             .await;
         let header = Header {

@@ -110,6 +110,13 @@ pub enum Batch {
     InLog(Index, Index),
 }
 
+impl Batch {
+    /// Returns whether this node proposed one of the entries.
+    pub fn has_proposer(&self) -> bool {
+        matches!(self, Batch::Entries(entries) if entries.iter().any(|entry| entry.responder.0.is_some()))
+    }
+}
+
 enum Item {
     Entry(Committed),
     InLog(Index, Index),

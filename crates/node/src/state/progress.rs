@@ -11,6 +11,9 @@ pub struct Progress {
     index: AtomicU64,
     closed: std::sync::atomic::AtomicBool,
     moved: Notify,
+    /// The highest index that was passed to [`Progress::reach`] before it was reached.
+    awaited: AtomicU64,
+    awaited_raised: Notify,
 }
 
 impl Progress {
@@ -54,7 +57,17 @@ impl Progress {
 
     /// Waits until the index is at least `index`, or until closed.
     pub async fn reach(&self, index: Index) {
+        if self.get() < index && self.awaited.fetch_max(index.0, Ordering::AcqRel) < index.0 {
+            self.awaited_raised.notify_one();
+        }
         self.until(|| self.get() >= index).await;
+    }
+
+    /// Waits until a task has asked to [`reach`](Progress::reach) a higher index. Only one task may call this function.
+    pub async fn awaited(&self) {
+        while self.awaited.load(Ordering::Acquire) <= self.get().0 {
+            self.awaited_raised.notified().await;
+        }
     }
 
     /// Waits until `met` returns true, or until closed. The condition is rechecked after each update.
@@ -69,5 +82,26 @@ impl Progress {
             }
             moved.await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn index_is_awaited_until_reached() {
+        let progress = Progress::default();
+        let mut awaited = Box::pin(progress.awaited());
+        assert!(progress.reach(Index(0)).now_or_never().is_some());
+        assert!((&mut awaited).now_or_never().is_none());
+        assert!(progress.reach(Index(2)).now_or_never().is_none());
+        assert!(awaited.now_or_never().is_some());
+        progress.set(Index(1));
+        assert!(progress.awaited().now_or_never().is_some());
+        progress.set(Index(2));
+        assert!(progress.awaited().now_or_never().is_none());
     }
 }

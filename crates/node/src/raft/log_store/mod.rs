@@ -13,6 +13,7 @@ use store::log::{Flushed, Log, Vote as StoredVote};
 use tracing::debug;
 
 use super::codec;
+use super::pacing::LogPositions;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
 use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
 use crate::metrics::Metrics;
@@ -29,6 +30,7 @@ pub struct LogStore {
     /// Decides which entries are retained when Raft purges the log.
     retained: ReplayRetention,
     metrics: Arc<Metrics>,
+    pub(super) positions: Arc<LogPositions>,
 }
 
 impl LogStore {
@@ -40,6 +42,7 @@ impl LogStore {
             flushed,
             retained,
             metrics,
+            positions: Arc::default(),
         }
     }
 
@@ -178,6 +181,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let committed = committed.as_ref().map(from_log_id);
+        self.positions.record_commit(committed.unwrap_or_default().0);
         self.log.save_committed(committed).map_err(io::Error::other)
     }
 
@@ -196,6 +200,9 @@ impl RaftLogStorage<Types> for LogStore {
         let (flushed, log, metrics) = (self.flushed.clone(), self.log.clone(), self.metrics.clone());
         let ends = records.first().zip(records.last());
         let appended = ends.map(|(first, last)| first.index.0..=last.index.0);
+        let last = ends.map(|(_, last)| last.index);
+        // Elections and membership changes wait for particular followers.
+        let is_urgent = !records.iter().all(codec::is_machine_entry);
         let done = move |result: io::Result<()>| {
             match &result {
                 Ok(()) => {
@@ -209,6 +216,12 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(result);
         };
         self.log.append(records, Box::new(done));
+        if let Some(last) = last {
+            self.positions.record_append(last);
+        }
+        if is_urgent {
+            self.positions.expedite();
+        }
         Ok(())
     }
 
