@@ -13,7 +13,7 @@ use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYT
 use crate::raft::Group;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::error::STOPPING;
-use crate::storage::maintenance::Maintenance;
+use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
 
 /// Creates a snapshot whenever enough of the log has been applied since the last one, and purges the entries that it
 /// replaces.
@@ -24,7 +24,7 @@ pub async fn run(
     log: Log,
     disk_space: DiskSpace,
     applied_bytes: Arc<AtomicU64>,
-    configured_interval_bytes: u64,
+    options: MaintenanceOptions,
 ) {
     let snapshot_store = maintenance.snapshot_store();
     // The newest snapshot that Raft knows about.
@@ -37,7 +37,7 @@ pub async fn run(
         let applied = applied_bytes.load(Ordering::Relaxed);
         pending_bytes += applied - std::mem::replace(&mut counted, applied);
         let set = watch.catalog().setting(Setting::SnapshotLogBytes);
-        let interval_bytes = snapshot_interval_bytes(set.unwrap_or(configured_interval_bytes), snapshot_bytes);
+        let interval_bytes = snapshot_interval_bytes(set.unwrap_or(options.snapshot_log_bytes), snapshot_bytes);
         // Raft enforces the limit on the number of retained entries, so only the size limit is enforced here. Check on
         // every iteration, because Raft learns of a new snapshot asynchronously.
         let purged = log.purged().map(|(purged, _)| purged).unwrap_or_default();
@@ -45,7 +45,9 @@ pub async fn run(
         if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
             group.purge(through).await;
         }
-        if pending_bytes < interval_bytes || may_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve()) {
+        let may_postpone = exceeds_replay_limit(snapshot_bytes, interval_bytes, options.replay_keep_bytes)
+            && may_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve());
+        if pending_bytes < interval_bytes || may_postpone {
             continue;
         }
         match maintenance.create().await {
@@ -85,6 +87,12 @@ fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn
     Some(Index(enough))
 }
 
+/// Returns whether a snapshot and one interval of log are too large to retain for replay. Otherwise, the next snapshot must
+/// not be postponed, because the longer log could exceed the limit.
+fn exceeds_replay_limit(snapshot_bytes: u64, interval_bytes: u64, keep_bytes: u64) -> bool {
+    snapshot_bytes.saturating_add(interval_bytes) > keep_bytes
+}
+
 /// Returns whether a snapshot that is due can wait until the log has grown by twice the size of the last, large snapshot.
 /// A node then writes at most half a byte of snapshot for each byte of log, as long as its state does not grow.
 ///
@@ -118,6 +126,12 @@ mod tests {
         assert_eq!(check(0, 4 * LOG_KEEP_BYTES_MIN), Some(68));
         assert_eq!(check(0, u64::MAX), None);
         assert_eq!(check(120, 1), None);
+    }
+
+    #[test]
+    fn replayable_snapshot_is_not_postponed() {
+        assert!(!exceeds_replay_limit(400 << 20, 256 << 20, 1 << 30));
+        assert!(exceeds_replay_limit(700 << 20, 350 << 20, 1 << 30));
     }
 
     #[test]

@@ -157,7 +157,6 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
     let environment = node.leader.environment();
     let (group, log) = (|| node.group.clone(), || node.log.clone());
     let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.lifecycle().clone());
-    let interval_bytes = options.snapshot_log_bytes;
     let task = snapshots::run(
         watch(node),
         maintenance(),
@@ -165,7 +164,7 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
         log(),
         node.disk_space.clone(),
         applied_bytes,
-        interval_bytes,
+        options,
     );
     environment.spawn("snapshots", task);
     environment.spawn("scrub", scrub::run(watch(node), maintenance(), options.scan_interval));
