@@ -303,6 +303,20 @@ async fn new_leader_sends_again_unless_the_call_is_at_most_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn late_member_without_endpoints_enforces_deadlines() {
+    let receiver = Receiver::start(|_, _| Some(response(200, &[], b""))).await;
+    let (cluster, line) = receiver.cluster(1).await;
+    let flags = ["--join", cluster.nodes()[0].peer(), "--log-segment-bytes", "8388608"];
+    let node = NodeProcess::start_with(&receiver.directory.path().join("data"), "late", &flags);
+    let leads = || line.run(&["members", "transfer-leadership", "late"]).code == 0;
+    until(&receiver.environment, "the transfer", leads).await;
+    let line = CommandLine::at(node.http().to_owned());
+    call(&line, "late", json!({"within_ms": 200}));
+    assert_eq!(result_of(&line, "late").await["gave_up"], "deadline");
+    assert_eq!(receiver.requests.lock().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restored_cluster_starts_with_calls_paused() {
     let receiver = Receiver::start(|_, earlier| {
         Some(response(
