@@ -33,7 +33,7 @@ impl Arguments {
         // The cluster is already resumed, so a failure to read the state of calls must not fail the command.
         if admin.call_summary().await.is_ok_and(|calls| calls.paused) {
             let hint = "Calls to other systems remain paused: `seachange call resume` resumes them.";
-            return self.cluster.print(&resumed, &format!("{text}\n{hint}"));
+            return self.cluster.print(&resumed, format!("{text}\n{hint}"));
         }
         self.cluster.print(&resumed, text)
     }
