@@ -38,7 +38,7 @@ pub fn limit(place: &Path, bytes: usize, in_flight: usize, length: Duration) -> 
     Ok((per_second, times[times.len() / 2]))
 }
 
-/// A thread that writes and syncs a file of its own while another measurement runs. It stops when it is dropped.
+/// A thread that writes and syncs a separate file while another measurement runs. It stops when it is dropped.
 pub struct SyncProbe {
     running: mpsc::Sender<()>,
     thread: JoinHandle<std::io::Result<Duration>>,

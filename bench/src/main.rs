@@ -16,7 +16,7 @@ use clap::Parser;
 
 /// Benchmarks for Seachange
 #[derive(Debug, Parser)]
-enum Chore {
+enum Benchmark {
     /// Compare Seachange with other systems over several rounds, each with three nodes on loopback
     Peers(Box<peers::Arguments>),
     /// Measure scaling, stream reads, failover, tail latency, background work and the effect of network delay
@@ -25,8 +25,8 @@ enum Chore {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    match Chore::parse() {
-        Chore::Peers(arguments) => peers::run(&arguments).await,
-        Chore::Growth(arguments) => growth::run(&arguments).await,
+    match Benchmark::parse() {
+        Benchmark::Peers(arguments) => peers::run(&arguments).await,
+        Benchmark::Growth(arguments) => growth::run(&arguments).await,
     }
 }
