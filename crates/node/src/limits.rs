@@ -123,6 +123,8 @@ pub const TIMEOUT_SCALE_MAX: u32 = 10;
 pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of recent elections that are retained.
 pub const ELECTIONS_MAX: usize = 1000;
+/// The leader's lease on a follower whose connections to that leader are refused.
+pub const SUCCESSION_LEASE: Duration = Duration::from_millis(60);
 /// Delay between attempts to connect to a leader whose connection has closed.
 pub const SUCCESSION_PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of such attempts between the campaigns of successive voters. They take longer than an election, so that two

@@ -123,7 +123,8 @@ impl Applier {
                 Some(End::Halted(reason)) => return Err(ApplierError::Halted(reason)),
             }
             self.checkpoint_if_due(&mut checkpoints)?;
-            // No client waits for a follower's replies, and one larger batch costs less than a wake-up for each entry.
+            // No client waits for the replies of entries that another node proposed, and one larger batch costs less
+            // than a wake-up for each entry.
             if may_delay && queue.waiting().0 == 0 {
                 let awaited = self.applied_state.applied.awaited();
                 timeout(&self.environment, APPLY_DELAY_MAX, awaited).await.ok();

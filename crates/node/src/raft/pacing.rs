@@ -1,4 +1,4 @@
-//! Decides when the leader sends its next append request to a follower (docs/adr/0032).
+//! Decides when the leader sends its next append request to a follower (docs/adr/0034).
 //!
 //! openraft builds a request when its stream is polled, from all entries and the commit index that it has by then. Polling
 //! later therefore merges requests. No request is ever held or dropped, so responses still match requests by order.

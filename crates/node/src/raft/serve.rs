@@ -14,7 +14,7 @@ use tracing::debug;
 
 use super::codec;
 use super::group::Group;
-use super::succession::Succession;
+use super::succession::{Evidence, Succession};
 use super::types::{Entry, Payload, Types};
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::{self, Frame, Kind};
@@ -74,6 +74,7 @@ impl PeerService {
         let raft = self.group.handle();
         match kind {
             Kind::Append => {
+                self.succession.evidence.record_append();
                 let request = codec::decode_append(&body).map_err(CallFailure::new)?;
                 if !has_disk_space(&self.disk_space, &request) {
                     return Err(CallFailure::new(DISK_FULL));
@@ -92,10 +93,13 @@ impl PeerService {
                 let (candidate, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
                 let metrics = &self.group.metrics().raft;
                 let (response, counted) = match kind {
-                    Kind::PreVote => (raft.pre_vote(request).await, &metrics.pre_votes),
-                    _ => (raft.vote(request).await, &metrics.votes),
+                    Kind::PreVote => (raft.pre_vote(request.clone()).await, &metrics.pre_votes),
+                    _ => (raft.vote(request.clone()).await, &metrics.votes),
                 };
-                let response = response.map_err(CallFailure::new)?;
+                let mut response = response.map_err(CallFailure::new)?;
+                if kind == Kind::PreVote {
+                    response.vote_granted = self.succession.evidence.grants(&request, &response);
+                }
                 let (node, granted) = (self.group.node(), response.vote_granted);
                 debug!(target: ELECTION, %node, candidate, ?kind, term, granted, "responded to a vote request");
                 counted[usize::from(granted)].increment();
@@ -130,7 +134,7 @@ impl PeerService {
             Some((next, waiting))
         });
         let mut responses = std::pin::pin!(self.group.handle().stream_append(waiting));
-        let incoming = receive_appends(first, read, requests, &self.disk_space);
+        let incoming = receive_appends(first, read, requests, &self.disk_space, &self.succession.evidence);
         let outgoing = async {
             let mut out = BytesMut::new();
             while let Some(response) = responses.next().await {
@@ -178,12 +182,14 @@ async fn receive_appends(
     mut read: impl AsyncRead + Unpin,
     requests: mpsc::Sender<AppendEntriesRequest<Types>>,
     disk_space: &DiskSpace,
+    evidence: &Evidence,
 ) -> io::Result<()> {
     let mut frame = first;
     loop {
         if frame.kind != Kind::AppendStream {
             return Err(invalid("received an unexpected kind of frame in an append stream"));
         }
+        evidence.record_append();
         let request = codec::decode_append(&frame.body).map_err(|error| invalid(error.to_string()))?;
         if !has_disk_space(disk_space, &request) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, DISK_FULL));
