@@ -125,7 +125,9 @@ impl Succession {
     /// Probes the leader's address until a process responds or this node stops following `gone`. While the leader is
     /// silent and connections are refused, campaigns in turns with the other voters.
     async fn campaign_if_exited(&self, gone: NodeId, environment: &Environment) {
-        let (vote, view) = (self.group.handle().metrics().borrow_watched().vote, self.group.view());
+        // The borrow must end before `view` borrows the metrics again, which would deadlock with a waiting Raft core.
+        let vote = self.group.handle().metrics().borrow_watched().vote;
+        let view = self.group.view();
         let voters = view.members.iter().filter(|member| member.voter);
         let voters: Vec<NodeId> = voters.map(|member| member.node).collect();
         let remaining = || voters.iter().copied().filter(|voter| *voter != gone);
