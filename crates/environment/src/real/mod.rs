@@ -6,6 +6,7 @@
 mod disk;
 mod network;
 mod system;
+mod threads;
 
 use std::fs::File;
 use std::io::Read;
@@ -13,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
 
 use crate::{BoxFuture, Clock, Environment, Instant, Pace, RandomSource, Tasks};
+use threads::Threads;
 
 pub use disk::{RealDisk, write_privately};
 pub use network::RealNetwork;
@@ -87,21 +89,15 @@ impl Tasks for RealTasks {
     }
 
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>) {
+        static THREADS: Threads = Threads::new();
         let runtime = self.runtime();
-        let spawned = std::thread::Builder::new()
-            .name(name.to_owned())
-            .stack_size(WORKER_STACK_BYTES)
-            .spawn(move || runtime.block_on(future));
+        let spawned = THREADS.spawn(name, move || runtime.block_on(future));
         // A node cannot run without its threads, and there is no caller to return the error to.
         if let Err(error) = spawned {
             panic!("cannot start the worker thread {name}: {error}");
         }
     }
 }
-
-/// Stack size of a worker thread, in bytes. Applications run on these threads. A WASM guest needs about 134 MiB, but
-/// touches very little of it unless it recurses. On a smaller stack, the host allocates a separate stack for each call.
-const WORKER_STACK_BYTES: usize = 144 << 20;
 
 struct OsRandom;
 
