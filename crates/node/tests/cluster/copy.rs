@@ -183,6 +183,10 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
         world.add(&[&a], 1).await;
     }
     purged(&world, &a, Index(20)).await;
+    // A later snapshot would delete one that the copy has listed.
+    let (last, maintenance) = (a.cluster.status().applied, a.node.maintenance());
+    let is_covered = || maintenance.snapshot_store().newest().is_some_and(|it| it.index >= last);
+    world.until(&a, "the last snapshot", |_, _| is_covered()).await;
     let cluster = &*a.cluster;
     let listing = cluster.begin_copy().await.expect("no other copy is in progress");
     let copy = listing.copy;
