@@ -57,7 +57,7 @@ impl StateDigest {
     }
 }
 
-/// Rows up to this size are hashed without an allocation.
+/// Rows up to this size are copied and hashed at once, which is faster than hashing their parts.
 const SMALL_ROW_BYTES: usize = 512;
 
 /// The offset of the key in the hashed bytes. The table id and the key length come first, so that the encoding is
@@ -66,24 +66,30 @@ const KEY_AT: usize = 8;
 const SHAPE_BYTES: usize = size_of_val(&crate::Shape(0).0);
 
 fn hash(table: TableId, key: &[u8], row: &Row) -> u128 {
+    let (table, key_bytes, shape) = (
+        table.0.to_le_bytes(),
+        (key.len() as u32).to_le_bytes(),
+        row.shape.0.to_le_bytes(),
+    );
     let shape_at = KEY_AT + key.len();
     let document_at = shape_at + SHAPE_BYTES;
-    let bytes = document_at + row.document.len();
     let mut small = [0; SMALL_ROW_BYTES];
-    let mut large = Vec::new();
-    let whole = match small.get_mut(..bytes) {
-        Some(small) => small,
-        None => {
-            large.resize(bytes, 0);
-            &mut large[..]
-        }
+    let Some(whole) = small.get_mut(..document_at + row.document.len()) else {
+        return hash_parts(&[&table, &key_bytes, key, &shape, &row.document]);
     };
-    whole[..4].copy_from_slice(&table.0.to_le_bytes());
-    whole[4..KEY_AT].copy_from_slice(&(key.len() as u32).to_le_bytes());
+    whole[..4].copy_from_slice(&table);
+    whole[4..KEY_AT].copy_from_slice(&key_bytes);
     whole[KEY_AT..shape_at].copy_from_slice(key);
-    whole[shape_at..document_at].copy_from_slice(&row.shape.0.to_le_bytes());
+    whole[shape_at..document_at].copy_from_slice(&shape);
     whole[document_at..].copy_from_slice(&row.document);
     xxh3_128(whole)
+}
+
+#[inline(never)]
+fn hash_parts(parts: &[&[u8]]) -> u128 {
+    let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
+    parts.iter().for_each(|part| hasher.update(part));
+    hasher.digest128()
 }
 
 impl fmt::Display for StateDigest {
