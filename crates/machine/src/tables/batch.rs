@@ -12,6 +12,37 @@ pub(crate) struct RowBatch {
     pub(crate) more: bool,
 }
 
+/// The state, with a batch of one table's rows that has just been read from it. A scan does not fill the row cache, so each
+/// row would otherwise be read from the storage engine again.
+pub(crate) struct Prefetched<'a> {
+    pub(crate) state: &'a dyn StateRead,
+    pub(crate) table: TableId,
+    pub(crate) batch: &'a RowBatch,
+}
+
+impl StateRead for Prefetched<'_> {
+    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
+        let rows = &self.batch.rows;
+        if table == self.table
+            && let Ok(position) = rows.binary_search_by(|(other, _)| other[..].cmp(key))
+        {
+            return Ok(Some(rows[position].1.clone()));
+        }
+        self.state.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: TableId,
+        start: &[u8],
+        end: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
+        self.state.scan(table, start, end, reverse, visit)
+    }
+}
+
 /// Returns up to `rows` rows after the key `after`, within the limits of one entry.
 pub(crate) fn next_rows(
     state: &dyn StateRead,

@@ -3,7 +3,7 @@
 use crate::command::context::{CommandContext, DirectedMove, Tables};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
-use crate::tables::batch::next_rows;
+use crate::tables::batch::{Prefetched, next_rows};
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, Stop, StoredMove,
     refused,
@@ -68,7 +68,12 @@ impl Machine {
         };
         let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
         let time = self.position.time;
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        let state = Prefetched {
+            state: &*world.txn,
+            table: one.from,
+            batch: &found,
+        };
+        let mut context = CommandContext::writing(&tables, &state, world.converter, time, index, (index.0, 0));
         let directed = DirectedMove {
             moving,
             number,
