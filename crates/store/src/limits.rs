@@ -31,7 +31,7 @@ pub const LOG_SYNC_SLOW: Duration = Duration::from_millis(500);
 pub const SLOW_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The default size of the state's row cache, excluding rows that have not yet been written.
-pub const STATE_CACHE_BYTES: usize = 256 << 20;
+pub const STATE_CACHE_BYTES: usize = 192 << 20;
 /// The size above which a checkpoint's memory is freed instead of being reused for a later checkpoint.
 pub const STATE_SPARE_BYTES_MAX: usize = 64 << 20;
 /// The ratio of a layer's sorted rows to its new rows, below which the new rows are merged into the sorted array instead
@@ -54,6 +54,8 @@ pub const FJALL_STEP_REMOVED: Duration = Duration::from_nanos(100);
 pub const FJALL_CACHE_BYTES: u64 = 64 << 20;
 /// The approximate memory overhead of a row, in addition to its key and document.
 pub const STATE_ROW_OVERHEAD_BYTES: usize = 96;
+/// The memory overhead of a row in the read cache: its slot in a half-full hash table, and three small allocations.
+pub const STATE_CACHED_ROW_OVERHEAD_BYTES: usize = 224;
 
 /// The default size at which a stream starts a new segment.
 pub const STREAM_SEGMENT_BYTES: u64 = 64 << 20;
@@ -72,8 +74,9 @@ pub const STREAM_BATCH_BYTES_MAX: usize = 1 << 30;
 pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// The maximum declared size of a snapshot block. A larger size indicates corruption.
 pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 64 << 20;
-/// The number of bytes that are written to a snapshot between two syncs. One large sync would delay commits.
-pub const SNAPSHOT_SYNC_BYTES: u64 = 8 << 20;
+/// The number of bytes that a snapshot, a checkpoint or a compaction writes between two syncs. One large sync would delay
+/// commits.
+pub const BACKGROUND_SYNC_BYTES: u64 = 2 << 20;
 
 /// The maximum size of the `notes` file.
 pub const METADATA_BYTES_MAX: usize = 64 << 10;

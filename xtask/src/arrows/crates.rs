@@ -64,11 +64,12 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
 ];
 
 /// Third-party crates on which only the listed workspace crates may depend. `machine` has a separate, complete list.
-const RESTRICTED_CRATES: [(&str, &[&str]); 8] = [
+const RESTRICTED_CRATES: [(&str, &[&str]); 9] = [
     ("openraft", &["node"]),
     ("wasmtime", &["host"]),
     ("wasmparser", &["host"]),
     ("fjall", &["store"]),
+    ("lsm-tree", &["store"]),
     ("object_store", &["objects"]),
     ("age", &["objects"]),
     ("axum", &["edge"]),

@@ -7,7 +7,7 @@ use machine::{NODE_TABLE, Row, RowSums, TableId};
 use super::block::{self, Kind};
 use super::{Error, Header};
 use crate::format::SNAPSHOT;
-use crate::limits::{SNAPSHOT_BLOCK_BYTES, SNAPSHOT_SYNC_BYTES};
+use crate::limits::{BACKGROUND_SYNC_BYTES, SNAPSHOT_BLOCK_BYTES};
 use crate::state::View;
 
 /// Writes a snapshot of `view` to a new file, omitting node-local rows. On return, the file's contents are durable, but
@@ -89,7 +89,7 @@ impl Out<'_> {
             .map_err(Error::disk(self.path))?;
         self.at += self.bytes.len() as u64;
         self.bytes.clear();
-        if self.at - self.synced >= SNAPSHOT_SYNC_BYTES {
+        if self.at - self.synced >= BACKGROUND_SYNC_BYTES {
             self.file.sync_data().map_err(Error::disk(self.path))?;
             // Evict the data from the page cache, because it is read again only if another node needs the snapshot.
             self.file.forget_copy();

@@ -7,6 +7,8 @@ const BLOCK_BYTES: usize = 64 << 10;
 const VALUE_BYTES_MAX: usize = BLOCK_BYTES / 16;
 /// Number of bytes that the arena may hold in addition to twice the live bytes.
 const STALE_BYTES: usize = 8 << 20;
+/// The allocator's headers and the reference count of a value that has its own allocation.
+const ALLOCATION_OVERHEAD_BYTES: usize = 48;
 
 /// An arena for many small values that are freed together. Values are sliced from consecutive blocks, so they are not
 /// allocated or freed individually. Individual frees are expensive: they happen much later on another thread, and each
@@ -16,7 +18,10 @@ const STALE_BYTES: usize = 8 << 20;
 #[derive(Default)]
 pub(super) struct Arena {
     block: BytesMut,
+    /// The total size of the values in the blocks.
     bytes: usize,
+    /// The total size of the values that got their own allocation, some of which may have been freed.
+    separate_bytes: usize,
     /// Blocks with no space left.
     full: Vec<BytesMut>,
     /// Recycled blocks. The OS zeroes every page that it allocates, so reusing memory is cheaper.
@@ -30,6 +35,7 @@ impl Arena {
     /// larger than that, the copy gets its own allocation, so that it does not keep a block alive.
     pub(super) fn copy(&mut self, value: &[u8], live_bytes: usize) -> Bytes {
         if value.len() > VALUE_BYTES_MAX || self.bytes / 2 > live_bytes + STALE_BYTES / 2 {
+            self.separate_bytes += value.len() + ALLOCATION_OVERHEAD_BYTES;
             return Bytes::copy_from_slice(value);
         }
         if self.block.capacity() < value.len() {
@@ -51,6 +57,21 @@ impl Arena {
             block.try_reclaim(BLOCK_BYTES).then_some(block)
         }));
         self.bytes = 0;
+        self.separate_bytes = 0;
+    }
+
+    /// Gives the recycled blocks that have not been used to `next`, unless it has blocks of its own.
+    pub(super) fn pass_unused_to(&mut self, next: &mut Arena) {
+        let unused = std::mem::take(&mut self.empty);
+        if next.empty.is_empty() {
+            next.empty = unused;
+        }
+    }
+
+    /// Returns an upper bound of the allocated memory, including overwritten values. See [`Arena::copy`] for `live_bytes`.
+    pub(super) fn memory_bytes(&self, live_bytes: usize) -> usize {
+        // The first element of `full` has no memory, and stands for the current block.
+        (self.full.len() + self.empty.len()) * BLOCK_BYTES + self.separate_bytes.min(live_bytes)
     }
 }
 

@@ -6,7 +6,7 @@ use machine::Row;
 use parking_lot::Mutex;
 
 use super::key::HashedKey;
-use crate::limits::STATE_ROW_OVERHEAD_BYTES;
+use crate::limits::STATE_CACHED_ROW_OVERHEAD_BYTES;
 
 /// The number of shards. Sharding reduces lock contention and keeps each eviction short.
 const SHARDS: usize = 64;
@@ -133,7 +133,7 @@ impl Shard {
 }
 
 fn cost(key: &[u8], row: &Option<Row>) -> usize {
-    STATE_ROW_OVERHEAD_BYTES + key.len() + row.as_ref().map_or(0, |row| row.document.len())
+    STATE_CACHED_ROW_OVERHEAD_BYTES + key.len() + row.as_ref().map_or(0, |row| row.document.len())
 }
 
 #[cfg(test)]

@@ -90,9 +90,21 @@ impl Layer {
         self
     }
 
-    /// Returns the approximate memory usage in bytes.
+    /// Releases the memory that this layer has inherited from a larger one and has not needed. `next` receives the later writes.
+    pub(super) fn release_unused(&mut self, next: &mut Layer) {
+        self.packed.pass_unused_to(&mut next.packed);
+        self.rows.shrink_to(2 * self.rows.len());
+    }
+
+    /// Returns the size of the current rows, with a fixed overhead for each.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the memory that the layer uses once it has been sorted, including overwritten documents and unused capacity.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let rows = self.rows.capacity() * size_of::<(StoredKey, Option<Hashed>)>();
+        rows + self.rows.len() * size_of::<usize>() + self.packed.memory_bytes(self.bytes)
     }
 
     pub(super) fn len(&self) -> usize {

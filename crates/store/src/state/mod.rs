@@ -39,8 +39,8 @@ use scan::Scan;
 /// The configuration of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateOptions {
-    /// The memory for cached rows, excluding those that have not yet been checkpointed. Half is for recently written
-    /// rows, and half for recently read rows.
+    /// The memory for cached rows, excluding those that have not yet been checkpointed. Two thirds are for recently
+    /// written rows, and one third for recently read rows.
     pub cache_bytes: usize,
 }
 
@@ -56,7 +56,7 @@ impl Default for StateOptions {
 pub struct State {
     backend: Arc<dyn Backend>,
     rows: Rows,
-    /// The maximum size of the checkpointed rows that stay in memory.
+    /// The maximum memory of the checkpointed rows.
     rows_bytes_max: usize,
     /// The rows of the checkpoint in progress.
     frozen: Option<Arc<Layer>>,
@@ -117,9 +117,9 @@ impl State {
         State {
             backend,
             rows: Rows::default(),
-            rows_bytes_max: options.cache_bytes / 2,
+            rows_bytes_max: options.cache_bytes / 3 * 2,
             frozen: None,
-            cache: Cache::new(options.cache_bytes / 2),
+            cache: Cache::new(options.cache_bytes / 3),
             gaps: Mutex::default(),
             spare: Spare::default(),
         }

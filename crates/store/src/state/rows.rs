@@ -98,25 +98,31 @@ impl Rows {
     }
 
     /// Freezes the dirty layer for a checkpoint and returns it. Later writes go to `next`.
-    pub(super) fn take(&mut self, next: Layer) -> Arc<Layer> {
+    pub(super) fn take(&mut self, mut next: Layer) -> Arc<Layer> {
+        self.new.release_unused(&mut next);
         let taken = Arc::new(std::mem::replace(&mut self.new, next));
         self.frozen.push_back(taken.clone());
         taken
     }
 
-    /// Evicts the oldest frozen layers until the remaining ones use at most `bytes_max` bytes. Returns the evicted
-    /// layers.
+    /// Evicts the oldest frozen layers until the remaining ones and the index use at most `bytes_max` bytes. Returns
+    /// the evicted layers.
     pub(super) fn shrink(&mut self, bytes_max: usize) -> Vec<Arc<Layer>> {
-        let mut bytes: usize = self.frozen.iter().map(|layer| layer.bytes()).sum();
+        let layers: usize = self.frozen.iter().map(|layer| layer.memory_bytes()).sum();
+        let mut bytes = layers + self.index_bytes();
         let mut gone = Vec::new();
         while bytes > bytes_max
             && let Some(layer) = self.frozen.pop_front()
         {
-            bytes -= layer.bytes();
+            bytes -= layer.memory_bytes();
             self.oldest = self.oldest.wrapping_add(1);
             gone.push(layer);
         }
         gone
+    }
+
+    fn index_bytes(&self) -> usize {
+        self.index.iter().map(HashTable::allocation_size).sum()
     }
 }
 
@@ -184,7 +190,7 @@ mod tests {
         assert!(first.is_none() && put(&mut rows, 1, b"second").is_some());
         drop(rows.take(Layer::default()));
         assert_eq!(document(&rows, 1), Some(&b"second"[..]));
-        let bytes_of_one = rows.frozen[1].bytes();
+        let bytes_of_one = rows.frozen[1].memory_bytes() + rows.index_bytes();
         assert_eq!(rows.shrink(bytes_of_one).len(), 1);
         assert_eq!((document(&rows, 1), document(&rows, 2)), (Some(&b"second"[..]), None));
         assert_eq!(

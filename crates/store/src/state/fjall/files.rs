@@ -14,7 +14,7 @@ use crate::state::Error;
 /// The subdirectory of a keyspace that contains its blob files.
 pub(super) const LARGE_ROWS: &str = "blobs";
 /// The subdirectories of a keyspace that contain immutable files.
-const DIRECTORIES: [&str; 2] = ["tables", LARGE_ROWS];
+pub(super) const DIRECTORIES: [&str; 2] = ["tables", LARGE_ROWS];
 
 /// The size and hash of each file when it was last read.
 #[derive(Default)]

@@ -4,15 +4,18 @@
 
 mod errors;
 mod files;
+mod pinned;
 mod recover;
 mod stall;
 mod watch;
+mod writeback;
 
 use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use environment::real::RealDisk;
@@ -31,7 +34,9 @@ use crate::limits::{
 };
 use errors::catch_panics;
 use files::KnownFiles;
+use pinned::PinnedFiles;
 use watch::{Bounds, Watch};
+use writeback::{CompactionWriteback, Writeback};
 
 /// The name of the only keyspace.
 const KEYSPACE: &str = "rows";
@@ -63,9 +68,13 @@ impl Default for FjallOptions {
 /// A backend that stores rows on disk in fjall.
 pub struct FjallBackend {
     directory: PathBuf,
+    /// Declared before the database, so that obsolete files are deleted before the directory is unlocked.
+    pinned: PinnedFiles,
     database: Database,
     rows: Keyspace,
     known: Mutex<KnownFiles>,
+    /// The estimate as of the last write. Asking fjall would wait for a compaction.
+    approximate_rows: AtomicU64,
 }
 
 /// A snapshot of a [`FjallBackend`].
@@ -99,6 +108,8 @@ impl FjallBackend {
         }
         Ok(FjallBackend {
             directory: directory.to_owned(),
+            approximate_rows: AtomicU64::new(rows.approximate_len() as u64),
+            pinned: PinnedFiles::default(),
             database,
             rows,
             known: Mutex::default(),
@@ -114,9 +125,11 @@ impl FjallBackend {
         // would not be reported to journal truncation.
         self.rows.rotate_memtable()?;
         let mut files = self.rows.start_ingestion()?;
+        let mut writeback = Writeback::new(&self.directory);
         let mut stored = Vec::new();
         for (table, key, row) in batch {
             let key = FullKey::new(table, &key);
+            writeback.count(key.len() + row.as_ref().map_or(0, |row| row.document.len()))?;
             match row {
                 Some(row) => {
                     stored_row(&row, &mut stored);
@@ -164,7 +177,9 @@ impl FjallBackend {
 /// Opens the database. Everything that it returns is durable, even if the previous process ended with a failed fsync.
 fn recover_database(directory: &Path, options: FjallOptions) -> fjall::Result<Database> {
     let open = || {
+        let writeback = Arc::new(CompactionWriteback(directory.to_owned()));
         Database::builder(directory)
+            .with_compaction_filter_factories(Arc::new(move |_| Some(writeback.clone())))
             .cache_size(options.cache_bytes)
             .worker_threads(options.threads.max(1))
             .max_cached_files(Some(options.files.max(1)))
@@ -262,7 +277,9 @@ fn stored_row(row: &Row, stored: &mut Vec<u8>) {
 
 impl Backend for FjallBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
-        let found = catch_panics(&self.directory, || self.rows.get(&*FullKey::new(table, key)))?;
+        let found = catch_panics(&self.directory, || {
+            self.pinned.get(&self.rows, &FullKey::new(table, key))
+        })?;
         found.map(|value| to_row(&self.directory, &value)).transpose()
     }
 
@@ -319,17 +336,23 @@ impl Backend for FjallBackend {
             in_order && self.rows.l0_table_count() < FJALL_FILES_MAX
         };
         let as_files = is_large && may_be_files();
-        catch_panics(&self.directory, || {
+        let written = catch_panics(&self.directory, || {
             if as_files {
                 self.write_files(batch)
             } else {
                 self.write_batch(batch)
             }
-        })
+        });
+        let pinned = catch_panics(&self.directory, || {
+            self.pinned.update(&self.rows);
+            (self.approximate_rows).store(self.rows.approximate_len() as u64, Ordering::Relaxed);
+            Ok(())
+        });
+        written.and(pinned)
     }
 
     fn approximate_rows(&self) -> u64 {
-        self.rows.approximate_len() as u64
+        self.approximate_rows.load(Ordering::Relaxed)
     }
 
     fn view(&self) -> Arc<dyn View> {
