@@ -52,7 +52,7 @@ pub const RECOVERY_READ_BYTES: usize = 4 << 20;
 pub const DOWNCAST_PAGE_FUEL: u64 = 200_000_000;
 /// Maximum number of requests that are queued or awaiting a reply. Beyond it, the node reports that it is overloaded.
 pub const REQUESTS_WAITING_MAX: usize = 65_536;
-/// Maximum total size of the requests that are queued or awaiting a reply.
+/// Default limit on the total size of the requests that are queued or awaiting a reply.
 pub const REQUESTS_WAITING_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of entries that are proposed but not yet applied.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
@@ -72,7 +72,7 @@ pub const LATE_RESPONSES_MIN: u32 = 3;
 /// Number of such acknowledgements after which the follower receives its entries without delay again.
 pub const LATE_RESPONSES_MAX: u32 = 64;
 
-/// Maximum size of the entries queued in memory for the applier. Further entries are read back from the log.
+/// Default limit on the size of the entries queued in memory for the applier. Further entries are read back from the log.
 pub const APPLY_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of entries queued in memory for the applier.
 pub const APPLY_QUEUE_ENTRIES_MAX: usize = 65_536;
@@ -82,8 +82,10 @@ pub const APPLY_BATCH_MAX: usize = 64;
 pub const APPLY_DELAY_MAX: Duration = Duration::from_millis(4);
 /// Retry interval of a parked applier, unless it is woken earlier.
 pub const PARK_RETRY: Duration = Duration::from_millis(200);
-/// Size of the dirty rows that triggers a checkpoint.
+/// Default size of the dirty rows that triggers a checkpoint.
 pub const CHECKPOINT_BYTES: usize = 32 << 20;
+/// Multiple of that size at which the applier waits for the checkpoint in progress.
+pub const DIRTY_CHECKPOINTS_MAX: usize = 4;
 /// Apply time that triggers a checkpoint. It bounds the time for replay after a restart.
 pub const CHECKPOINT_APPLYING: Duration = Duration::from_millis(1_500);
 /// Interval after which a checkpoint is written if any row is dirty.
@@ -143,10 +145,9 @@ pub const REHEARSAL_BACKLOG_MAX: usize = 1_000;
 pub const VERIFICATION_RETRY: Duration = Duration::from_secs(5);
 /// Interval between row conversion batches at the configured rate.
 pub const CONVERSION_STEP: Duration = Duration::from_millis(20);
-/// Minimum pause between batches that a change is waiting for, as a multiple of the previous batch's duration.
-pub const FILL_PAUSE_FACTOR: u32 = 1;
-/// Minimum pause between other background batches, as a multiple of the previous batch's duration.
-pub const CONVERSION_PAUSE_FACTOR: u32 = 3;
+/// Minimum pause between background batches, as a multiple of the previous batch's duration. A batch that a change is waiting
+/// for is followed by this pause only if the node has other work.
+pub const BACKGROUND_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of migrated rows in one entry.
 pub const ARRIVAL_ROWS: usize = 1000;
 /// Maximum number of migrated rows in one entry if the application accepts no commands yet. The limit is higher than

@@ -5,12 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use environment::Clock;
 use machine::{Body, Catalog, Commands, Decision, limits, next_batch, next_drop, next_fill, next_move};
 use tracing::{debug, info, warn};
 
 use crate::background::StateWatch;
-use crate::limits::{CONVERSION_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL, FILL_PAUSE_FACTOR};
+use crate::limits::{BACKGROUND_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL};
 use crate::metrics::debug_log::{CHANGE, VariantName};
 
 /// The next entry to propose, with its row count and throttling parameters.
@@ -19,18 +18,32 @@ struct Batch {
     rows: u64,
     /// Rate limit in rows per second.
     rate: u64,
-    /// Minimum pause before the next batch, as a multiple of this batch's duration.
-    pause_factor: u32,
+    /// Whether a change is waiting for this work.
+    is_awaited: bool,
 }
 
-pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>) {
+/// Proposes batches until the node stops. `reads` returns the number of reads that the node has served.
+pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, reads: impl Fn() -> usize) {
+    let activity = |watch: &StateWatch| (watch.state.applied.get(), reads());
     while watch.changed().await {
+        let mut before = activity(&watch);
         while !watch.is_stopping() {
-            let Some(next) = next(&watch.catalog()) else {
+            let Some(batch) = next(&watch.catalog()) else {
                 break;
             };
-            let pause = propose(&*commands, &*watch.environment.clock, next).await;
-            watch.environment.sleep(pause).await;
+            let Some(took) = propose(&*commands, &watch, &batch).await else {
+                watch.environment.sleep(EXECUTOR_INTERVAL).await;
+                continue;
+            };
+            let after = activity(&watch);
+            // The node is idle if the batch is the only entry since the last one, and there has been no read.
+            let is_idle = after == (before.0.next(), before.1);
+            before = after;
+            let pause = batch.pause(took, is_idle);
+            // Even an empty sleep lasts until the timer's next tick.
+            if !pause.is_zero() {
+                watch.environment.sleep(pause).await;
+            }
         }
     }
 }
@@ -57,7 +70,7 @@ fn move_rows(catalog: &Catalog) -> Option<Batch> {
             body: Body::FillTable(next_move(catalog, application, rows)?),
             rows,
             rate,
-            pause_factor: FILL_PAUSE_FACTOR,
+            is_awaited: true,
         })
     })
 }
@@ -69,7 +82,7 @@ fn fill(catalog: &Catalog) -> Option<Batch> {
             body: Body::FillIndex(next_fill(catalog, application, rows)?),
             rows,
             rate,
-            pause_factor: FILL_PAUSE_FACTOR,
+            is_awaited: true,
         })
     })
 }
@@ -82,7 +95,7 @@ fn convert(catalog: &Catalog) -> Option<Batch> {
             body: Body::ConvertRows(next_batch(catalog, application, rows)?),
             rows,
             rate,
-            pause_factor: CONVERSION_PAUSE_FACTOR,
+            is_awaited: false,
         })
     })
 }
@@ -92,24 +105,70 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
         body: Body::DropIndex(next_drop(catalog)?),
         rows: limits::PURGE_ROWS_MAX as u64,
         rate: limits::CONVERSION_RATE_DEFAULT,
-        pause_factor: CONVERSION_PAUSE_FACTOR,
+        is_awaited: false,
     })
 }
 
-/// Proposes a batch, and returns how long to pause before the next one. The pause enforces the rate limit, and also
-/// limits this work's fraction of the elapsed time. The work therefore slows down as the cluster gets busier.
-async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Duration {
+/// Proposes a batch, and returns how long it took to be applied. Returns `None` if the proposal failed.
+async fn propose(commands: &dyn Commands, watch: &StateWatch, batch: &Batch) -> Option<Duration> {
     debug!(target: CHANGE, kind = %VariantName(&batch.body), rows = batch.rows, "proposing a batch of row processing");
-    let started = clock.now();
-    match commands.propose(batch.body).await {
+    let started = watch.now();
+    match commands.propose(batch.body.clone()).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
         Err(error) => {
             warn!(%error, "cannot process a batch of rows; the leader will retry");
-            return EXECUTOR_INTERVAL;
+            return None;
         }
     }
-    let took = clock.now() - started;
-    let due = Duration::from_micros(batch.rows.saturating_mul(1_000_000) / batch.rate.max(1));
-    due.saturating_sub(took).max(took.saturating_mul(batch.pause_factor))
+    Some(watch.now() - started)
+}
+
+impl Batch {
+    /// Returns how long to pause after this batch. The pause enforces the rate limit, and also limits this work's fraction of
+    /// the elapsed time. The work therefore slows down as the cluster gets busier.
+    fn pause(&self, took: Duration, is_idle: bool) -> Duration {
+        let due = Duration::from_micros(self.rows.saturating_mul(1_000_000) / self.rate.max(1));
+        let factor = if self.is_awaited && is_idle {
+            0
+        } else {
+            BACKGROUND_PAUSE_FACTOR
+        };
+        due.saturating_sub(took).max(took.saturating_mul(factor))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{DropIndex, TableId};
+
+    use super::*;
+
+    /// Returns the pause after a batch of 200 rows that took 4 ms.
+    fn pause_ms(rate: u64, is_awaited: bool, is_idle: bool) -> u128 {
+        let body = Body::DropIndex(DropIndex {
+            application: "shop".to_owned(),
+            index: TableId(1),
+        });
+        let batch = Batch {
+            body,
+            rows: 200,
+            rate,
+            is_awaited,
+        };
+        batch.pause(Duration::from_millis(4), is_idle).as_millis()
+    }
+
+    #[test]
+    fn only_awaited_work_uses_an_idle_node_fully() {
+        let paused = 4 * u128::from(BACKGROUND_PAUSE_FACTOR);
+        assert_eq!(pause_ms(1_000_000, true, true), 0);
+        assert_eq!(pause_ms(1_000_000, true, false), paused);
+        assert_eq!(pause_ms(1_000_000, false, true), paused);
+    }
+
+    #[test]
+    fn rate_limit_applies_on_an_idle_node() {
+        assert_eq!(pause_ms(10_000, true, true), 16);
+    }
 }

@@ -275,8 +275,9 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
         reads: node.clone(),
     };
     spawn_on_leader(node, "members", move || reconciler.run());
-    let (state, commands) = (watch(node), node.clone());
-    spawn_on_leader(node, "backfill", move || backfill::run(state, commands));
+    let (state, commands, readers) = (watch(node), node.clone(), node.readers.clone());
+    let reads = move || readers.dispatched();
+    spawn_on_leader(node, "backfill", move || backfill::run(state, commands, reads));
 }
 
 /// Starts the tasks with which the leader contacts other clusters.

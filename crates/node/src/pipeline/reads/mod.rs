@@ -128,6 +128,11 @@ impl Readers {
         }
     }
 
+    /// Returns the number of reads since the node started. It wraps around.
+    pub fn dispatched(&self) -> usize {
+        self.next.load(Ordering::Relaxed)
+    }
+
     /// Serves a read from the currently applied state.
     ///
     /// Log time advances only with entries, so rows are also hidden once the voters' clocks have passed their expiry. A
