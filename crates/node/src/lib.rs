@@ -51,6 +51,7 @@ pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Rest
 pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
+pub use state::buffer_limits::BufferLimits;
 pub use state::lifecycle::{ExitReason, RebuildError, request_rebuild};
 pub use storage::error::StorageError;
 pub use storage::maintenance::{Maintenance, MaintenanceOptions};

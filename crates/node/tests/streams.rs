@@ -101,6 +101,7 @@ impl World {
             tiering: None,
             endpoints: Default::default(),
             module_cache_bytes: 0,
+            buffers: Default::default(),
             report_wait: None,
             zone: String::new(),
             named: false,

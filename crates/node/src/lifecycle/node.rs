@@ -77,6 +77,8 @@ pub struct Config {
     pub log: LogOptions,
     /// Storage options for the state.
     pub state: StateOptions,
+    /// The sizes of the request queue, the apply queue and checkpoints.
+    pub buffers: crate::BufferLimits,
     /// Storage options for streams.
     pub streams: StreamOptions,
     /// Retention limits for streams, which apply while this node is the leader.

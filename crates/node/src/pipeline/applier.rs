@@ -76,6 +76,8 @@ pub struct Applier {
     pub park_reason: Option<String>,
     /// Thresholds that trigger a checkpoint: dirty bytes, and time spent applying entries.
     pub checkpoint_after: (usize, Duration),
+    /// Size of the dirty rows at which the applier waits for the checkpoint in progress.
+    pub dirty_bytes_max: usize,
     /// Checksums of the state machine's internal rows on disk.
     pub sums: RowSums,
     /// The snapshot store.
@@ -110,12 +112,17 @@ impl Applier {
         let queue = self.queue.clone();
         loop {
             let mut may_delay = false;
-            let end = futures::select_biased! {
-                message = futures::FutureExt::fuse(messages.recv()) => self.handle_message(message, &mut checkpoints).await,
-                batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
-                    may_delay = !batch.has_proposer();
-                    self.apply_batch(batch, &mut messages, &mut checkpoints).await
-                },
+            let end = if checkpoints.running && self.shared.read().state.dirty_bytes() >= self.dirty_bytes_max {
+                // The disk is slower than the writes. Applying more entries would use memory without a limit.
+                self.handle_message(messages.recv().await, &mut checkpoints).await
+            } else {
+                futures::select_biased! {
+                    message = futures::FutureExt::fuse(messages.recv()) => self.handle_message(message, &mut checkpoints).await,
+                    batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
+                        may_delay = !batch.has_proposer();
+                        self.apply_batch(batch, &mut messages, &mut checkpoints).await
+                    },
+                }
             };
             match end {
                 None => {}

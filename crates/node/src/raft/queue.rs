@@ -17,7 +17,7 @@ use store::log::Record;
 
 use super::codec;
 use super::types::{Applied, Entry, Membership, Payload, Types, from_log_id};
-use crate::limits::{APPLY_QUEUE_BYTES_MAX, APPLY_QUEUE_ENTRIES_MAX};
+use crate::limits::APPLY_QUEUE_ENTRIES_MAX;
 use crate::metrics::Metrics;
 
 /// Sends the result of one entry to its proposer. Sending consumes the responder and requires the result, so a reply
@@ -122,10 +122,10 @@ enum Item {
     InLog(Index, Index),
 }
 
-#[derive(Default)]
 struct Waiting {
     items: VecDeque<Item>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 /// The queue of committed entries. Clones share the same queue.
@@ -145,10 +145,10 @@ struct Shared {
 }
 
 impl Queue {
-    /// Creates an empty queue.
-    pub fn new(metrics: Arc<Metrics>) -> Queue {
+    /// Creates an empty queue that holds at most `bytes_max` bytes of other nodes' entries in memory.
+    pub fn new(metrics: Arc<Metrics>, bytes_max: usize) -> Queue {
         Queue(Arc::new(Shared {
-            waiting: Mutex::default(),
+            waiting: Mutex::new(Waiting::new(bytes_max)),
             skips: Mutex::default(),
             skips_known: AtomicBool::new(false),
             arrived: Notify::new(),
@@ -203,9 +203,17 @@ impl Queue {
 }
 
 impl Waiting {
+    fn new(bytes_max: usize) -> Waiting {
+        Waiting {
+            items: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
     fn push(&mut self, committed: Committed) {
         let bytes = committed.bytes();
-        let full = self.items.len() >= APPLY_QUEUE_ENTRIES_MAX || self.bytes + bytes > APPLY_QUEUE_BYTES_MAX;
+        let full = self.items.len() >= APPLY_QUEUE_ENTRIES_MAX || self.bytes + bytes > self.bytes_max;
         // Entries with a local proposer are always queued. Admission control already bounds them.
         if !full || committed.responder.0.is_some() {
             self.bytes += bytes;
@@ -243,6 +251,7 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::APPLY_QUEUE_BYTES_MAX;
 
     fn blank(index: u64) -> Committed {
         Committed {
@@ -269,7 +278,7 @@ mod tests {
 
     #[test]
     fn entry_limit_overflows_into_log_range() {
-        let mut waiting = Waiting::default();
+        let mut waiting = Waiting::new(APPLY_QUEUE_BYTES_MAX);
         let most = APPLY_QUEUE_ENTRIES_MAX as u64;
         (1..=most + 100_000).for_each(|index| waiting.push(blank(index)));
         assert_eq!(waiting.items.len(), APPLY_QUEUE_ENTRIES_MAX + 1);
@@ -285,7 +294,7 @@ mod tests {
             ..blank(index)
         };
         let most = (APPLY_QUEUE_BYTES_MAX >> 20) as u64;
-        let mut waiting = Waiting::default();
+        let mut waiting = Waiting::new(APPLY_QUEUE_BYTES_MAX);
         (1..=most + 3).for_each(|index| waiting.push(entry(index)));
         assert_eq!(waiting.bytes, APPLY_QUEUE_BYTES_MAX);
         let out = drain(&mut waiting, usize::MAX >> 1);
@@ -295,7 +304,7 @@ mod tests {
 
     #[test]
     fn log_range_is_split_and_ordered() {
-        let mut waiting = Waiting::default();
+        let mut waiting = Waiting::new(APPLY_QUEUE_BYTES_MAX);
         waiting.items.push_back(Item::InLog(Index(5), Index(12)));
         waiting.push(blank(13));
         assert_eq!(drain(&mut waiting, 4), ["log 5..8", "log 9..12", "13..13"]);

@@ -1,6 +1,7 @@
 //! Node-local state that all other modules share: the applied state, log time, and the local metadata.
 
 pub(crate) mod applied_state;
+pub(crate) mod buffer_limits;
 pub(crate) mod clocks;
 pub(crate) mod cluster_reports;
 pub(crate) mod lifecycle;

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex};
 
 use environment::{BoxFuture, Tasks, enter, timeout};
 use machine::log::codec::Codec;
-use machine::{Body, Catalog, Entry, Index, Role, Status};
+use machine::{Body, Catalog, Consistency, Entry, Index, Role, Status};
 use node::ExitReason;
+use node::limits::DIRTY_CHECKPOINTS_MAX;
 
-use crate::world::{Member, WAIT_TIMEOUT, World, stop};
+use crate::world::{Member, WAIT_TIMEOUT, World, stop, total};
 
 /// A task spawner that a test controls.
 struct Controlled {
@@ -150,4 +151,49 @@ async fn replaying_leader_does_not_register() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replaying_leader_does_not_report_modules() {
     assert_waits_for_replay("modules", |body| matches!(body, Body::NodeReady(_))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_checkpoint_bounds_the_dirty_rows() {
+    let mut world = World::new();
+    let tasks = Controlled::install(&mut world);
+    let a = world.start("a", &[1], None).await;
+    let change = world.plan(&[&a], 1).await;
+    world.switched(&a, change).await;
+
+    // The learner has no caches, and a single row is more than it may hold while a checkpoint is in progress.
+    world.configure = Box::new(|config| {
+        config.learner = true;
+        (config.log.cache_bytes, config.state.cache_bytes) = (0, 0);
+        config.buffers.apply_queue_bytes = 0;
+        config.buffers.checkpoint_bytes = 96 / DIRTY_CHECKPOINTS_MAX;
+    });
+    let b = world.start("b", &[1], Some(&a.peer)).await;
+    world.agree(&[&a, &b]).await;
+    tasks.delay(&["checkpoint"]);
+    let stored = async || {
+        let last = a.cluster.status().applied;
+        world.until(&b, "the entry", |status, _| status.committed >= last).await;
+        last
+    };
+    while tasks.delayed.lock().unwrap().is_empty() {
+        world.add(&[&a], 0).await;
+        stored().await;
+    }
+    // Only one batch of entries can be applied after the checkpoint has begun.
+    let first = stored().await;
+    for _ in 0..200 {
+        world.add(&[&a], 1).await;
+    }
+    let last = stored().await;
+    assert!(b.cluster.status().applied.0 < first.0.midpoint(last.0));
+
+    tasks.delayed_names.lock().unwrap().clear();
+    while !tasks.delayed.lock().unwrap().is_empty() {
+        tasks.release("checkpoint");
+    }
+    world.agree(&[&a, &b]).await;
+    assert_eq!(total(&b, Consistency::Stale).await.1, "200");
+    stop(b).await;
+    stop(a).await;
 }

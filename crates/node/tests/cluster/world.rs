@@ -222,6 +222,7 @@ impl World {
             tiering: None,
             endpoints: Default::default(),
             module_cache_bytes: 0,
+            buffers: Default::default(),
         };
         (self.configure)(&mut config);
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());

@@ -15,7 +15,7 @@ use store::log::LogOptions;
 use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
 
-use super::config::{Address, Config, Options};
+use super::config::{Address, Config, MemoryBudget, Options};
 use super::startup_probes::StartupProbes;
 use super::{backup, calls, documents, identity, metrics, owner, tiering};
 
@@ -165,13 +165,18 @@ pub type OpenState = Arc<dyn Fn(&Path) -> Result<Arc<dyn Backend>, store::state:
 #[must_use]
 pub fn real_state(config: &Config) -> OpenState {
     let fjall = FjallOptions {
-        cache_bytes: config.limits.cache_bytes / 4,
+        cache_bytes: block_cache_bytes(config),
         ..FjallOptions::default()
     };
     Arc::new(move |directory| {
         let backend = FjallBackend::open(directory, fjall)?;
         Ok(Arc::new(backend) as Arc<dyn Backend>)
     })
+}
+
+/// Returns the part of `--cache-bytes` that the storage engine uses. The remainder is for rows.
+fn block_cache_bytes(config: &Config) -> u64 {
+    config.limits.cache_bytes / 4
 }
 
 /// Builds and starts a node.
@@ -284,6 +289,8 @@ fn node_config(
     level_max: Level,
     probes: &StartupProbes,
 ) -> node::Config {
+    let budget = MemoryBudget(options.memory_bytes);
+    budget.log(&config.limits, &options.tiering);
     node::Config {
         name: config.name.clone(),
         data: config.data.clone(),
@@ -302,11 +309,12 @@ fn node_config(
         level_max,
         log: LogOptions {
             segment_bytes: u32::try_from(config.limits.log_segment_bytes).unwrap_or(u32::MAX),
-            ..LogOptions::default()
+            cache_bytes: budget.log_cache_bytes(),
         },
         state: StateOptions {
-            cache_bytes: usize::try_from(config.limits.cache_bytes).unwrap_or(usize::MAX),
+            cache_bytes: usize::try_from(config.limits.cache_bytes - block_cache_bytes(config)).unwrap_or(usize::MAX),
         },
+        buffers: budget.buffers(),
         streams: StreamOptions::default(),
         maintenance: config.limits.maintenance(),
         backup: None,

@@ -21,7 +21,7 @@ use super::node::{Config, Node, StartError};
 use crate::apps::module_cache::{CacheLimits, ModuleCache};
 use crate::backup::pause;
 use crate::backup::upload::BackupProgress;
-use crate::limits::{CHECKPOINT_APPLYING, CHECKPOINT_BYTES};
+use crate::limits::{CHECKPOINT_APPLYING, DIRTY_CHECKPOINTS_MAX};
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
 use crate::metrics::Metrics;
@@ -183,7 +183,8 @@ async fn start_applying(
     let members = checkpoint::load_members(&shared.state).map_err(StartError::store)?;
     let sums = checkpoint::load_sums(&shared.state).map_err(StartError::store)?;
     let (applied, reader) = (shared.machine.applied(), streams.reader());
-    let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.metrics().clone()));
+    let flushed = Arc::new(Progress::default());
+    let queue = Queue::new(peers.metrics().clone(), config.buffers.apply_queue_bytes);
     flushed.set(log.flushed().unwrap_or_default());
     let group = GroupParts {
         peers: peers.clone(),
@@ -215,7 +216,8 @@ async fn start_applying(
         quarantine: Quarantine::read(lifecycle, applied).map_err(|error| StartError::Store(unusable(&error)))?,
         park_reason: None,
         metrics: peers.metrics().clone(),
-        checkpoint_after: checkpoint_after(peers.node()),
+        checkpoint_after: checkpoint_after(peers.node(), config.buffers.checkpoint_bytes),
+        dirty_bytes_max: config.buffers.checkpoint_bytes * DIRTY_CHECKPOINTS_MAX,
         sums,
         snapshot_store: retained.snapshot_store().clone(),
         applied_bytes: applied_bytes.clone(),
@@ -239,10 +241,10 @@ async fn start_applying(
 /// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
 /// apply the same entries, so with equal thresholds they would checkpoint at the same time and delay every log sync.
 /// With staggered thresholds, a majority of the members is usually not writing a checkpoint at any given time.
-fn checkpoint_after(node: NodeId) -> (usize, Duration) {
+fn checkpoint_after(node: NodeId, bytes: usize) -> (usize, Duration) {
     let thirds = 3 + (node.0 % 3) as u8;
     (
-        CHECKPOINT_BYTES / 3 * usize::from(thirds),
+        bytes / 3 * usize::from(thirds),
         CHECKPOINT_APPLYING / 3 * u32::from(thirds),
     )
 }
@@ -319,7 +321,7 @@ fn start_handle(
         cluster: peers.cluster(),
         group: applying.group.clone(),
         events,
-        admission: Admission::default(),
+        admission: Admission::new(config.buffers.requests_bytes),
         applied_state: applied_state.clone(),
         group_changed: watch_group(environment, &applying.group, applied_state, &metrics),
         readers,

@@ -12,7 +12,7 @@ use machine::log::codec::Codec;
 use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
 use tracing::{Instrument, Span, debug, debug_span};
 
-use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
+use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_MAX};
 use crate::metrics::Metrics;
 use crate::metrics::debug_log::{COMMAND, VariantName};
 use crate::raft::{Applied, Group, GroupError, Proposal};
@@ -53,13 +53,14 @@ pub struct Submission {
 pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
 
 /// Admission control, which bounds the number and size of queued requests.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Admission(Arc<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
     requests: AtomicUsize,
     bytes: AtomicUsize,
+    bytes_max: usize,
 }
 
 /// A reservation in the request queue, released when dropped.
@@ -77,6 +78,14 @@ impl Drop for AdmissionPermit {
 }
 
 impl Admission {
+    /// Creates an empty queue for requests with a total size of at most `bytes_max`.
+    pub fn new(bytes_max: usize) -> Admission {
+        Admission(Arc::new(Waiting {
+            bytes_max,
+            ..Waiting::default()
+        }))
+    }
+
     /// Returns the number of queued requests and their total size in bytes.
     pub fn waiting(&self) -> (usize, usize) {
         let waiting = &self.0;
@@ -99,7 +108,7 @@ impl Admission {
             requests: count,
             bytes,
         };
-        if requests > REQUESTS_WAITING_MAX || total > REQUESTS_WAITING_BYTES_MAX {
+        if requests > REQUESTS_WAITING_MAX || total > self.0.bytes_max {
             let text =
                 format!("{requests} requests totaling {total} bytes are queued: send fewer at once, or try again");
             return Err(SubmitError::Overloaded(text));

@@ -66,6 +66,7 @@ async fn start(directory: &Path) -> Node {
         tiering: None,
         endpoints: Default::default(),
         module_cache_bytes: 0,
+        buffers: Default::default(),
         report_wait: None,
         zone: String::new(),
         named: false,
@@ -194,7 +195,7 @@ fn admitted(admission: &Admission, bytes: usize, count: usize) -> (usize, Vec<Su
 
 #[test]
 fn admission_bounds_queue_and_releases_permits() {
-    let admission = Admission::default();
+    let admission = Admission::new(REQUESTS_WAITING_BYTES_MAX);
     let (count, waiting) = admitted(&admission, 0, REQUESTS_WAITING_MAX + 1);
     assert_eq!(count, REQUESTS_WAITING_MAX);
     drop(waiting);

@@ -21,7 +21,7 @@ settings! {
         // A segment must be able to hold one entry of the maximum size.
         /// Size of one log segment
         log_segment_bytes: Size.default_value("64MiB").range(8 * MIB..=GIB) => log_segment_bytes: u64 = value;
-        /// Size of the in-memory row cache
+        /// Memory for cached rows and storage engine blocks; by default, at most a quarter of --memory-bytes
         cache_bytes: Size.default_value("256MiB").range(8 * MIB..=TIB) => cache_bytes: u64 = value;
         /// Take a snapshot and purge the older log after this many bytes of entries
         snapshot_log_bytes: Size.default_value("256MiB").range(Setting::SnapshotLogBytes.range())

@@ -8,7 +8,7 @@ use super::identity::{Identity, IdentityFlags};
 use super::kafka::{Kafka, KafkaFlags};
 use super::setting::{self, Source as _, optional, settings, value};
 use super::tiering::{Tiering, TieringFlags};
-use super::{Config, Error, Flags, file, kind, read};
+use super::{Config, Error, Flags, file, kind, memory, read};
 
 settings! {
     /// The settings of [`Options`] as flags.
@@ -16,6 +16,9 @@ settings! {
     /// The settings of a node that are not part of [`Config`].
     config Options;
     settings {
+        /// Memory that the node may use; caches and buffers are reduced to fit
+        memory_bytes: Size.if_unset("the container's limit").range(memory::BUDGET_BYTES_MIN..=1 << 50)
+            => memory_bytes: Option<u64> = optional;
         /// Maximum disk space for compiled modules, which a restart loads instead of compiling them; 0 disables the
         /// cache
         module_cache_bytes: Size.default_value("512MiB").range(0..=1 << 40) => module_cache_bytes: u64 = value;
@@ -80,7 +83,7 @@ impl Settings {
             Some(path) => read(path, file::parse_all)?,
             None => ServeFlags::default(),
         };
-        let settings = resolve_with_join_list(super::host_name::with_defaults(flags.or(&file)))?;
+        let settings = resolve_with_join_list(memory::with_defaults(super::host_name::with_defaults(flags.or(&file))))?;
         settings.config.check()?;
         Ok(settings)
     }

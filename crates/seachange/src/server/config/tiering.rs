@@ -20,7 +20,7 @@ settings! {
         tiering_instance_credentials: Switch.default_value("false") => instance_credentials: bool = value;
         /// File of age keys; the first encrypts offloaded segments, and all decrypt them
         tiering_key_file: File.if_unset("no encryption") => key_file: Option<PathBuf> = optional;
-        /// Size of the in-memory cache for reads of offloaded segments
+        /// Size of the in-memory cache for reads of offloaded segments; by default, at most an eighth of --memory-bytes
         tiering_cache_bytes: Size.default_value("256MiB").range(8 << 20..=1 << 40) => cache_bytes: u64 = value;
         /// Minimum hours for which the objects of trimmed segments stay in the bucket
         tiering_delete_after_hours: Hours.default_value("24").range(1..=876_000) => delete_after_hours: u64 = value;
