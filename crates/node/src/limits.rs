@@ -125,8 +125,8 @@ pub const TIMEOUT_SCALE_MAX: u32 = 10;
 pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of recent elections that are retained.
 pub const ELECTIONS_MAX: usize = 1000;
-/// The leader's lease on a follower whose connections to that leader are refused.
-pub const SUCCESSION_LEASE: Duration = Duration::from_millis(60);
+/// The leader's lease on a follower whose connections to that leader are refused. It outlasts one lost heartbeat.
+pub const SUCCESSION_LEASE: Duration = Duration::from_millis(120);
 /// Delay between attempts to connect to a leader whose connection has closed.
 pub const SUCCESSION_PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of such attempts between the campaigns of successive voters. They take longer than an election, so that two
@@ -145,9 +145,11 @@ pub const REHEARSAL_BACKLOG_MAX: usize = 1_000;
 pub const VERIFICATION_RETRY: Duration = Duration::from_secs(5);
 /// Interval between row conversion batches at the configured rate.
 pub const CONVERSION_STEP: Duration = Duration::from_millis(20);
-/// Minimum pause between background batches, as a multiple of the previous batch's duration. A batch that a change is waiting
-/// for is followed by this pause only if the node has other work.
-pub const BACKGROUND_PAUSE_FACTOR: u32 = 3;
+/// Minimum interval between batches that a change is waiting for, as a multiple of the time to apply the previous batch. It
+/// applies only while the node has other work.
+pub const FILL_INTERVAL_FACTOR: u32 = 10;
+/// Minimum pause between other background batches, as a multiple of the previous batch's duration.
+pub const CONVERSION_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of migrated rows in one entry.
 pub const ARRIVAL_ROWS: usize = 1000;
 /// Maximum number of migrated rows in one entry if the application accepts no commands yet. The limit is higher than

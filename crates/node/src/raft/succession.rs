@@ -35,9 +35,11 @@ use crate::state::lifecycle::Lifecycle;
 pub(super) struct Succession {
     group: Group,
     lifecycle: Lifecycle,
-    /// Whether an attempt is in progress. The leader's connections to a node all close together, and only one attempt
-    /// should start.
-    started: Arc<AtomicBool>,
+    /// The number of the leader's connections that have closed since probing began, or 0 if this node is not probing.
+    closures: Arc<AtomicU64>,
+    /// Whether this node is waiting for the end of the whole lease. The leader's connections to a node all close together,
+    /// and only one wait should start.
+    is_waiting: Arc<AtomicBool>,
     pub(super) evidence: Arc<Evidence>,
 }
 
@@ -64,11 +66,11 @@ impl Evidence {
     }
 
     /// Returns whether to grant a pre-vote to which openraft has given `response`. The lease is the only reason for a
-    /// rejection that is overruled.
+    /// rejection that is overruled, and only for an early election. The vote of an ordinary election would still be rejected.
     pub(super) fn grants(&self, request: &VoteRequest<Types>, response: &VoteResponse<Types>) -> bool {
         let is_eligible =
             request.last_log_id >= response.last_log_id && request.vote.leader_id.term > response.vote.leader_id.term;
-        response.vote_granted || is_eligible && self.has_exited(response.vote)
+        response.vote_granted || request.leadership_transfer && is_eligible && self.has_exited(response.vote)
     }
 }
 
@@ -77,33 +79,52 @@ impl Succession {
         Succession {
             group,
             lifecycle,
-            started: Arc::default(),
+            closures: Arc::default(),
+            is_waiting: Arc::default(),
             evidence: Arc::default(),
         }
     }
 
     /// Handles the end of a connection that `member` had opened.
     pub(super) fn connection_closed(&self, member: NodeId, environment: &Environment) {
-        if self.group.leader() != Some(member) || self.started.swap(true, Ordering::Relaxed) {
+        if self.group.leader() != Some(member) {
             return;
         }
-        let (succession, seeking) = (self.clone(), environment.clone());
-        environment.spawn("succession", async move {
-            succession.campaign(member, &seeking).await;
-            succession.started.store(false, Ordering::Relaxed);
-        });
+        if self.closures.fetch_add(1, Ordering::Relaxed) == 0 {
+            let (succession, probing) = (self.clone(), environment.clone());
+            environment.spawn("succession", async move { succession.probe(&probing).await });
+        }
+        if !self.is_waiting.swap(true, Ordering::Relaxed) {
+            let (succession, waiting) = (self.clone(), environment.clone());
+            environment.spawn("succession", async move {
+                succession.campaign_after_lease(member, &waiting).await;
+                succession.is_waiting.store(false, Ordering::Relaxed);
+            });
+        }
     }
 
-    async fn campaign(&self, gone: NodeId, environment: &Environment) {
-        let lease = environment.pace.stretch(Duration::from_millis(ELECTION_MS_MAX));
-        let early = async {
-            self.campaign_if_exited(gone, environment).await;
-            *self.evidence.exited.lock() = None;
-            self.group.replaced(gone).await;
-        };
-        // Voters of earlier releases, and voters behind a proxy, wait for the end of the whole lease.
-        timeout(environment, lease, early).await.ok();
-        *self.evidence.exited.lock() = None;
+    /// Probes the leader until every closed connection has been followed by a probe. A running leader also closes connections,
+    /// and may exit just after it has accepted a probe.
+    async fn probe(&self, environment: &Environment) {
+        let mut closures = self.closures.load(Ordering::Relaxed);
+        loop {
+            if let Some(leader) = self.group.leader() {
+                let early = self.campaign_if_exited(leader, environment);
+                timeout(environment, whole_lease(environment), early).await.ok();
+                *self.evidence.exited.lock() = None;
+            }
+            match (self.closures).compare_exchange(closures, 0, Ordering::Relaxed, Ordering::Relaxed) {
+                Ok(_) => return,
+                Err(more) => closures = more,
+            }
+        }
+    }
+
+    /// Campaigns if `gone` is still the leader when its whole lease has expired. Voters of earlier releases, and voters behind a
+    /// proxy, grant no vote before then.
+    async fn campaign_after_lease(&self, gone: NodeId, environment: &Environment) {
+        let replaced = self.group.replaced(gone);
+        timeout(environment, whole_lease(environment), replaced).await.ok();
         for _ in 0..SUCCESSION_ATTEMPTS {
             // Add jitter. Followers that campaign simultaneously would each vote for themselves.
             let pause = Duration::from_millis(environment.chance.next_u64() % SUCCESSION_SPREAD_MS);
@@ -143,7 +164,7 @@ impl Succession {
                 Err(error) => error.kind() == io::ErrorKind::ConnectionRefused,
             };
             if appends != self.evidence.appends() {
-                (appends, heard_at) = (self.evidence.appends(), environment.clock.now());
+                (appends, heard_at, probes) = (self.evidence.appends(), environment.clock.now(), 0);
             }
             let is_silent = environment.clock.now() - heard_at >= environment.pace.stretch(SUCCESSION_LEASE);
             *self.evidence.exited.lock() = (is_refused && is_silent).then_some((vote, appends));
@@ -173,7 +194,8 @@ impl Succession {
         let Ok(own) = raft.pre_vote(VoteRequest::new(Vote::new(0, node.0), None)).await else {
             return;
         };
-        let request = VoteRequest::new(Vote::new(leader.leader_id.term + 1, node.0), own.last_log_id);
+        let mut request = VoteRequest::new(Vote::new(leader.leader_id.term + 1, node.0), own.last_log_id);
+        request.leadership_transfer = true;
         let (body, limit) = (codec::encode_vote(&request), Duration::from_millis(ELECTION_MS_MIN));
         let ask = |voter| {
             let (caller, body) = (self.group.caller(voter), body.clone());
@@ -196,6 +218,10 @@ impl Succession {
     }
 }
 
+fn whole_lease(environment: &Environment) -> Duration {
+    environment.pace.stretch(Duration::from_millis(ELECTION_MS_MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use machine::{Index, Term};
@@ -203,9 +229,14 @@ mod tests {
     use super::*;
     use crate::raft::types::to_log_id;
 
-    /// Returns whether a follower of node 1 in term 5, whose log ends at 10, grants a pre-vote within the lease.
+    /// Returns whether a follower of node 1 in term 5, whose log ends at 10, grants an early pre-vote within the lease.
     fn grants(evidence: &Evidence, term: u64, last: u64) -> bool {
-        let request = VoteRequest::new(Vote::new(term, 2), to_log_id(Index(last), Term(5)));
+        grants_if(evidence, term, last, true)
+    }
+
+    fn grants_if(evidence: &Evidence, term: u64, last: u64, is_early: bool) -> bool {
+        let mut request = VoteRequest::new(Vote::new(term, 2), to_log_id(Index(last), Term(5)));
+        request.leadership_transfer = is_early;
         let response = VoteResponse::new(Vote::new_committed(5, 1), to_log_id(Index(10), Term(5)), false);
         evidence.grants(&request, &response)
     }
@@ -219,6 +250,7 @@ mod tests {
     #[test]
     fn exit_overrules_only_the_lease() {
         assert!(grants(&exit_of(5), 6, 10));
+        assert!(!grants_if(&exit_of(5), 6, 10, false));
         assert!(!grants(&exit_of(5), 6, 9));
         assert!(!grants(&exit_of(5), 5, 10));
         assert!(!grants(&exit_of(4), 6, 10));
