@@ -9,7 +9,8 @@ use machine::{Body, Catalog, Commands, Decision, limits, next_batch, next_drop, 
 use tracing::{debug, info, warn};
 
 use crate::background::StateWatch;
-use crate::limits::{BACKGROUND_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL};
+use crate::limits::{CONVERSION_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL, FILL_INTERVAL_FACTOR};
+use crate::metrics::Metrics;
 use crate::metrics::debug_log::{CHANGE, VariantName};
 
 /// The next entry to propose, with its row count and throttling parameters.
@@ -22,8 +23,17 @@ struct Batch {
     is_awaited: bool,
 }
 
+/// The durations of an applied batch.
+#[derive(Clone, Copy)]
+struct Times {
+    /// From its proposal until it was applied, which includes replication and the wait for earlier entries.
+    total: Duration,
+    /// Applying it on this node.
+    applying: Duration,
+}
+
 /// Proposes batches until the node stops. `reads` returns the number of reads that the node has served.
-pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, reads: impl Fn() -> usize) {
+pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, metrics: Arc<Metrics>, reads: impl Fn() -> usize) {
     let activity = |watch: &StateWatch| (watch.state.applied.get(), reads());
     while watch.changed().await {
         let mut before = activity(&watch);
@@ -31,7 +41,7 @@ pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, reads: impl
             let Some(batch) = next(&watch.catalog()) else {
                 break;
             };
-            let Some(took) = propose(&*commands, &watch, &batch).await else {
+            let Some(times) = propose(&*commands, &metrics, &batch).await else {
                 watch.environment.sleep(EXECUTOR_INTERVAL).await;
                 continue;
             };
@@ -39,7 +49,7 @@ pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, reads: impl
             // The node is idle if the batch is the only entry since the last one, and there has been no read.
             let is_idle = after == (before.0.next(), before.1);
             before = after;
-            let pause = batch.pause(took, is_idle);
+            let pause = batch.pause(times, is_idle);
             // Even an empty sleep lasts until the timer's next tick.
             if !pause.is_zero() {
                 watch.environment.sleep(pause).await;
@@ -109,32 +119,39 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
     })
 }
 
-/// Proposes a batch, and returns how long it took to be applied. Returns `None` if the proposal failed.
-async fn propose(commands: &dyn Commands, watch: &StateWatch, batch: &Batch) -> Option<Duration> {
+/// Proposes a batch, and waits until it is applied. Returns `None` if the proposal failed.
+async fn propose(commands: &dyn Commands, metrics: &Metrics, batch: &Batch) -> Option<Times> {
     debug!(target: CHANGE, kind = %VariantName(&batch.body), rows = batch.rows, "proposing a batch of row processing");
-    let started = watch.now();
+    let started = metrics.clock.now();
+    let mut applying = Duration::ZERO;
     match commands.propose(batch.body.clone()).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
+        Ok(Decision::Done { index }) => {
+            let times = metrics.entries.times(index);
+            let span = times.apply_started.zip(times.applied);
+            applying = span.map_or(Duration::ZERO, |(started, ended)| ended - started);
+        }
         Ok(_) => {}
         Err(error) => {
             warn!(%error, "cannot process a batch of rows; the leader will retry");
             return None;
         }
     }
-    Some(watch.now() - started)
+    let total = metrics.clock.now() - started;
+    Some(Times { total, applying })
 }
 
 impl Batch {
-    /// Returns how long to pause after this batch. The pause enforces the rate limit, and also limits this work's fraction of
-    /// the elapsed time. The work therefore slows down as the cluster gets busier.
-    fn pause(&self, took: Duration, is_idle: bool) -> Duration {
+    /// Returns how long to pause after this batch. The pause enforces the rate limit, and leaves time for other work.
+    fn pause(&self, times: Times, is_idle: bool) -> Duration {
         let due = Duration::from_micros(self.rows.saturating_mul(1_000_000) / self.rate.max(1));
-        let factor = if self.is_awaited && is_idle {
-            0
-        } else {
-            BACKGROUND_PAUSE_FACTOR
+        let interval = match (self.is_awaited, is_idle) {
+            (true, true) => Duration::ZERO,
+            // Commands are slower until a move or an index is complete, so only the time that a batch takes from them counts.
+            (true, false) => times.applying.saturating_mul(FILL_INTERVAL_FACTOR),
+            (false, _) => times.total.saturating_mul(1 + CONVERSION_PAUSE_FACTOR),
         };
-        due.saturating_sub(took).max(took.saturating_mul(factor))
+        due.max(interval).saturating_sub(times.total)
     }
 }
 
@@ -144,8 +161,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the pause after a batch of 200 rows that took 4 ms.
-    fn pause_ms(rate: u64, is_awaited: bool, is_idle: bool) -> u128 {
+    /// Returns the pause after a batch of 200 rows that took 4 ms, of which 1 ms was spent applying it.
+    fn pause_ms(rate: u64, is_awaited: bool, is_idle: bool) -> u32 {
         let body = Body::DropIndex(DropIndex {
             application: "shop".to_owned(),
             index: TableId(1),
@@ -156,15 +173,18 @@ mod tests {
             rate,
             is_awaited,
         };
-        batch.pause(Duration::from_millis(4), is_idle).as_millis()
+        let times = Times {
+            total: Duration::from_millis(4),
+            applying: Duration::from_millis(1),
+        };
+        batch.pause(times, is_idle).as_millis() as u32
     }
 
     #[test]
     fn only_awaited_work_uses_an_idle_node_fully() {
-        let paused = 4 * u128::from(BACKGROUND_PAUSE_FACTOR);
         assert_eq!(pause_ms(1_000_000, true, true), 0);
-        assert_eq!(pause_ms(1_000_000, true, false), paused);
-        assert_eq!(pause_ms(1_000_000, false, true), paused);
+        assert_eq!(pause_ms(1_000_000, true, false), FILL_INTERVAL_FACTOR - 4);
+        assert_eq!(pause_ms(1_000_000, false, true), 4 * CONVERSION_PAUSE_FACTOR);
     }
 
     #[test]

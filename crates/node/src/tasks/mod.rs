@@ -276,8 +276,8 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
     };
     spawn_on_leader(node, "members", move || reconciler.run());
     let (state, commands, readers) = (watch(node), node.clone(), node.readers.clone());
-    let reads = move || readers.dispatched();
-    spawn_on_leader(node, "backfill", move || backfill::run(state, commands, reads));
+    let (metrics, reads) = (node.metrics.clone(), move || readers.dispatched());
+    spawn_on_leader(node, "backfill", move || backfill::run(state, commands, metrics, reads));
 }
 
 /// Starts the tasks with which the leader contacts other clusters.
