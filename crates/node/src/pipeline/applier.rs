@@ -202,27 +202,22 @@ impl Applier {
         }
     }
 
-    /// Returns the entries of a batch, reading them from the log if they did not fit in the queue.
+    /// Returns the entries of a batch, reading them from the log if they did not fit in the queue. One read bounds their size,
+    /// and the remaining entries return to the queue.
     fn entries_of(&self, batch: Batch) -> Result<Vec<Committed>, String> {
-        let (mut next, last) = match batch {
+        let (first, last) = match batch {
             Batch::Entries(entries) => return Ok(entries),
             Batch::InLog(first, last) => (first, last),
         };
-        let mut entries = Vec::new();
-        while next <= last {
-            let records = self
-                .log
-                .read(next, last.next(), APPEND_BYTES_MAX)
-                .map_err(|error| error.to_string())?;
-            if records.is_empty() {
-                return Err(format!("entry {next} is committed but is missing from the log"));
-            }
-            for record in records {
-                next = record.index.next();
-                entries.push(Committed::read(record).map_err(|error| error.to_string())?);
-            }
+        let records = self.log.read(first, last.next(), APPEND_BYTES_MAX);
+        let records = records.map_err(|error| error.to_string())?;
+        match records.last() {
+            None => return Err(format!("entry {first} is committed but is missing from the log")),
+            Some(record) if record.index < last => self.queue.put_back(record.index.next(), last),
+            Some(_) => {}
         }
-        Ok(entries)
+        let entries = records.into_iter().map(Committed::read);
+        entries.collect::<Result<_, _>>().map_err(|error| error.to_string())
     }
 
     /// Waits until the local log is durable up to `last`. The node never applies an entry that it could lose in a

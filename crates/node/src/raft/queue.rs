@@ -186,6 +186,11 @@ impl Queue {
         }
     }
 
+    /// Returns the end of a [`Batch::InLog`] to the front of the queue.
+    pub fn put_back(&self, first: Index, last: Index) {
+        self.0.waiting.lock().items.push_front(Item::InLog(first, last));
+    }
+
     /// Marks the queue as closed because the applier has stopped.
     pub fn close(&self) {
         self.0.closed.store(true, Ordering::Release);

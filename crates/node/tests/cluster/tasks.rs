@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use environment::{BoxFuture, Tasks, enter, timeout};
 use machine::log::codec::Codec;
-use machine::{Body, Catalog, Consistency, Entry, Index, Role, Status};
+use machine::{Body, Catalog, Consistency, Entry, Index, Request, Role, Status};
 use node::ExitReason;
-use node::limits::DIRTY_CHECKPOINTS_MAX;
+use node::limits::{APPEND_BYTES_MAX, DIRTY_CHECKPOINTS_MAX};
 
 use crate::world::{Member, WAIT_TIMEOUT, World, stop, total};
 
@@ -194,6 +194,40 @@ async fn slow_checkpoint_bounds_the_dirty_rows() {
     }
     world.agree(&[&a, &b]).await;
     assert_eq!(total(&b, Consistency::Stale).await.1, "200");
+    stop(b).await;
+    stop(a).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_larger_than_one_read_is_applied() {
+    let mut world = World::new();
+    let tasks = Controlled::install(&mut world);
+    let a = world.start("a", &[1], None).await;
+    let change = world.plan(&[&a], 1).await;
+    world.switched(&a, change).await;
+    let commands = 2 * APPEND_BYTES_MAX / (512 << 10) + 1;
+    for _ in 0..commands {
+        let request = Request {
+            caller: None,
+            idempotency_key: None,
+            application: "adder".into(),
+            command: "add".into(),
+            version: 1,
+            payload: format!("1{}", " ".repeat(512 << 10)).into(),
+        };
+        a.cluster.submit(request).await.unwrap();
+    }
+
+    world.configure = Box::new(|config| (config.learner, config.buffers.apply_queue_bytes) = (true, 0));
+    tasks.delay(&["applier"]);
+    let b = world.start("b", &[1], Some(&a.peer)).await;
+    let last = a.cluster.status().applied;
+    world
+        .until(&b, "the backlog", |status, _| status.committed >= last)
+        .await;
+    tasks.release("applier");
+    world.agree(&[&a, &b]).await;
+    assert_eq!(total(&b, Consistency::Stale).await.1, commands.to_string());
     stop(b).await;
     stop(a).await;
 }

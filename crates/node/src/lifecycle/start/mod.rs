@@ -182,8 +182,7 @@ async fn start_applying(
     } = stores;
     let members = checkpoint::load_members(&shared.state).map_err(StartError::store)?;
     let sums = checkpoint::load_sums(&shared.state).map_err(StartError::store)?;
-    let (applied, reader) = (shared.machine.applied(), streams.reader());
-    let flushed = Arc::new(Progress::default());
+    let (applied, reader, flushed) = (shared.machine.applied(), streams.reader(), Arc::<Progress>::default());
     let queue = Queue::new(peers.metrics().clone(), config.buffers.apply_queue_bytes);
     flushed.set(log.flushed().unwrap_or_default());
     let group = GroupParts {
