@@ -1,3 +1,4 @@
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -9,6 +10,8 @@ use super::layer::{Hashed, Layer};
 
 /// Number of index shards. Sharding limits the time that one resize takes.
 const SHARDS: usize = 64;
+/// Number of shards of an oversized index that one checkpoint shrinks.
+const SHRUNK_SHARDS: usize = 8;
 
 /// Recently written rows in memory: the dirty rows for the next checkpoint, and the rows of some earlier checkpoints.
 ///
@@ -118,7 +121,21 @@ impl Rows {
             self.oldest = self.oldest.wrapping_add(1);
             gone.push(layer);
         }
+        if self.index_bytes() > bytes_max / 2 {
+            self.shrink_index();
+        }
         gone
+    }
+
+    /// Shrinks the largest shards. After a burst of writes, the index would otherwise displace the rows permanently.
+    fn shrink_index(&mut self) {
+        let (oldest, layers) = (self.oldest, self.frozen.len());
+        let mut shards: Vec<&mut HashTable<RowLocation>> = self.index.iter_mut().collect();
+        shards.sort_by_key(|shard| Reverse(shard.allocation_size()));
+        for shard in shards.into_iter().take(SHRUNK_SHARDS) {
+            shard.retain(|location| location.layer.wrapping_sub(oldest) as usize <= layers);
+            shard.shrink_to_fit(|location| location.hash);
+        }
     }
 
     fn index_bytes(&self) -> usize {
@@ -149,7 +166,7 @@ fn reserve_one(index: &mut HashTable<RowLocation>, is_live: impl Fn(&RowLocation
     index.retain(|location| is_live(location));
     // If few entries were removed, grow the table so that the next cleanup is not needed again soon.
     if index.len() > index.capacity() / 2 {
-        index.reserve(index.len() + 1, |location| location.hash);
+        index.reserve(index.len(), |location| location.hash);
     }
 }
 
@@ -199,6 +216,23 @@ mod tests {
             "an evicted key is looked up in the backend again"
         );
         assert_eq!(document(&rows, 2), Some(&b"later"[..]));
+    }
+
+    #[test]
+    fn index_shrinks_after_a_burst() {
+        const BYTES_MAX: usize = 1 << 20;
+        let mut rows = Rows::default();
+        for key in 0..60_000 {
+            put(&mut rows, key, b"");
+        }
+        assert!(rows.index_bytes() > BYTES_MAX);
+        for _ in 0..=SHARDS / SHRUNK_SHARDS {
+            put(&mut rows, 1, b"recent");
+            drop(rows.take(Layer::default()));
+            rows.shrink(BYTES_MAX);
+        }
+        assert!(rows.index_bytes() <= BYTES_MAX / 2);
+        assert_eq!(document(&rows, 1), Some(&b"recent"[..]));
     }
 
     #[test]

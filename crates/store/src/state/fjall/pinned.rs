@@ -104,7 +104,7 @@ mod tests {
             let backend = &backend;
             scope.spawn(move || {
                 let rows = [0, 1, 2].map(|key| backend.get(TABLE, &[key]).unwrap());
-                sender.send((rows, backend.approximate_rows() >= 2))
+                sender.send((rows, backend.approximate_rows() >= 2)).unwrap();
             });
             let rows = read.recv_timeout(Duration::from_secs(20));
             drop(compaction);

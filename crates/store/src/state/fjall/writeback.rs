@@ -20,6 +20,8 @@ const KEYSPACES: &str = "keyspaces";
 const NEWEST_FILES: usize = 4;
 /// The size of the rows that are written between two checks of the files' sizes.
 const CHECK_BYTES: u64 = BACKGROUND_SYNC_BYTES / 4;
+/// The size that is counted for a row in a blob file, which a compaction may copy.
+const BLOB_BYTES_ASSUMED: usize = 16 << 10;
 
 /// Syncs a database's newest files as they grow. Durability does not depend on it, so a file that cannot be found is skipped.
 pub(super) struct Writeback {
@@ -117,9 +119,14 @@ impl Factory for CompactionWriteback {
 }
 
 impl CompactionFilter for Writeback {
-    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        // The row's size is unknown without reading it. This is the largest size that a table file stores.
-        self.count(FJALL_SEPARATION_BYTES as usize)?;
+    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
+        // The row's size is unknown without reading it. An estimate that is too large only causes more checks.
+        let bytes = if item.is_indirection() {
+            BLOB_BYTES_ASSUMED
+        } else {
+            FJALL_SEPARATION_BYTES as usize
+        };
+        self.count(bytes)?;
         Ok(Verdict::Keep)
     }
 }
