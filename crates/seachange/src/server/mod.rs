@@ -23,7 +23,7 @@ use environment::Environment;
 use host::NativeApplication;
 
 pub use crate::cli::log;
-use config::{Flags, ServeFlags, Settings};
+use config::{Flags, OptionFlags, ServeFlags, Settings};
 use running::{Dependencies, Running};
 
 /// A node in your own binary, with your applications linked in.
@@ -54,6 +54,7 @@ impl Server {
     pub fn builder() -> ServerBuilder {
         ServerBuilder {
             flags: Flags::default(),
+            options: OptionFlags::default(),
             native: Vec::new(),
         }
     }
@@ -63,6 +64,7 @@ impl Server {
 #[must_use]
 pub struct ServerBuilder {
     flags: Flags,
+    options: OptionFlags,
     native: Vec<NativeApplication>,
 }
 
@@ -98,6 +100,12 @@ impl ServerBuilder {
         self
     }
 
+    /// Sets the node's memory budget, like `--memory-bytes`. The default is the whole limit of the process's container.
+    pub fn memory_bytes(mut self, bytes: u64) -> Self {
+        self.options.memory_bytes = Some(bytes);
+        self
+    }
+
     /// Registers a version of a native application.
     pub fn application(mut self, application: NativeApplication) -> Self {
         self.native.push(application);
@@ -122,6 +130,7 @@ impl ServerBuilder {
     pub async fn start_in(self, environment: Environment) -> anyhow::Result<Running> {
         let settings = Settings::load(&ServeFlags {
             base: self.flags,
+            options: self.options,
             ..ServeFlags::default()
         })?;
         let dependencies = Dependencies::real(&settings.config);

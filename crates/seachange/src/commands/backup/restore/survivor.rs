@@ -14,7 +14,7 @@ use crate::cli::exit::CliError;
 use crate::commands::backup::take;
 use crate::commands::members::recover::backend;
 use crate::server::assemble::{assemble, real_state};
-use crate::server::config::{Config, Flags, Options};
+use crate::server::config::{Flags, ServeFlags, Settings};
 
 /// Time limit for the copy to start serving. It must first apply the remaining entries in its log.
 const SERVING_TIME_MAX: Duration = Duration::from_secs(600);
@@ -68,11 +68,11 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         network: Arc::new(InboundOnlyNetwork(environment.network.clone())),
         ..environment.clone()
     };
-    let config = Config::load(&flags)?;
-    let options = Options {
-        module_cache_bytes: 0,
-        ..Options::default()
-    };
+    let Settings { config, mut options } = Settings::load(&ServeFlags {
+        base: flags,
+        ..ServeFlags::default()
+    })?;
+    options.module_cache_bytes = 0;
     let running = assemble(&config, &options, alone, Vec::new().into(), real_state(&config)).await?;
     let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
     running.shutdown().await;
