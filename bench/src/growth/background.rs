@@ -174,7 +174,8 @@ impl Upgrade {
         self.admin.control_conversion(APPLICATION, &resume).await?;
         let (mut last, mut advanced) = (0, began);
         while let Some(processed) = progress(&self.admin).await? {
-            if processed > last {
+            // The count starts again for each move.
+            if processed != last {
                 (last, advanced) = (processed, Instant::now());
             }
             ensure!(
