@@ -60,7 +60,7 @@ impl Arena {
         self.separate_bytes = 0;
     }
 
-    /// Gives the recycled blocks that have not been used to `next`, unless it has blocks of its own.
+    /// Gives the recycled blocks that have not been used to `next`, unless it already has some.
     pub(super) fn pass_unused_to(&mut self, next: &mut Arena) {
         let unused = std::mem::take(&mut self.empty);
         if next.empty.is_empty() {

@@ -1,6 +1,6 @@
 //! Incremental syncs of the files that checkpoints and compactions write.
 //!
-//! fjall syncs a file only when it is complete. The disk then writes up to 64 MiB at once, and the log's syncs wait behind that.
+//! fjall syncs a file only when it is complete. The disk then writes up to 64 MiB at once, and the log's syncs wait for that write.
 //! fjall does not expose the files that it is writing, so this module finds them by name: files are numbered consecutively.
 
 use std::collections::BTreeMap;
