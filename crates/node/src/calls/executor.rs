@@ -17,13 +17,13 @@ use super::attempt::{Job, Sender};
 use super::schedule::{Access, Schedule};
 use super::{Calls, committer, redelivery};
 use crate::background::{LeaderGate, StateWatch};
-use crate::limits::EXECUTOR_INTERVAL;
+use crate::limits::{EXECUTOR_INTERVAL, SUCCESSION_LEASE};
 use crate::pipeline::reads::Readers;
 use crate::state::clocks::Clocks;
 
-/// The time for which attempts may start after a quorum has confirmed this node as the leader. A deposed leader's attempts
-/// can overlap those of its successor for this long.
-const CONFIRMATION_LIFETIME: Duration = Duration::from_millis(250);
+/// The time for which attempts may start after a quorum has confirmed this node as the leader. It ends before the
+/// shortest lease, so that no other leader has been elected yet.
+const CONFIRMATION_LIFETIME: Duration = SUCCESSION_LEASE.saturating_sub(Duration::from_millis(20));
 /// The interval between reviews of the whole schedule.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
