@@ -22,6 +22,12 @@ pub struct EntryTimes {
 }
 
 impl EntryTimes {
+    /// Returns the time that applying the entry took, or zero if it is no longer recorded.
+    pub fn applying(&self) -> Duration {
+        let span = self.apply_started.zip(self.applied);
+        span.map_or(Duration::ZERO, |(started, ended)| ended - started)
+    }
+
     /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `responded` are
     /// the times at which the command arrived and its reply was ready.
     pub fn relative_to(&self, received: Instant, responded: Instant) -> StageTimes {

@@ -126,11 +126,7 @@ async fn propose(commands: &dyn Commands, metrics: &Metrics, batch: &Batch) -> O
     let mut applying = Duration::ZERO;
     match commands.propose(batch.body.clone()).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
-        Ok(Decision::Done { index }) => {
-            let times = metrics.entries.times(index);
-            let span = times.apply_started.zip(times.applied);
-            applying = span.map_or(Duration::ZERO, |(started, ended)| ended - started);
-        }
+        Ok(Decision::Done { index }) => applying = metrics.entries.times(index).applying(),
         Ok(_) => {}
         Err(error) => {
             warn!(%error, "cannot process a batch of rows; the leader will retry");

@@ -71,11 +71,7 @@ async fn propose(commands: &dyn Commands, metrics: &Metrics, due: TimeMs, entrie
     let mut applying = Duration::ZERO;
     for decision in join_all(proposals).await {
         match decision.map_err(|error| error.to_string())? {
-            Decision::Done { index } => {
-                let times = metrics.entries.times(index);
-                let span = times.apply_started.zip(times.applied);
-                applying += span.map_or(Duration::ZERO, |(started, ended)| ended - started);
-            }
+            Decision::Done { index } => applying += metrics.entries.times(index).applying(),
             Decision::Refused { reason, .. } => return Err(reason),
             other => return Err(format!("unexpected decision {other:?}")),
         }
