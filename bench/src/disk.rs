@@ -41,7 +41,7 @@ pub fn limit(place: &Path, bytes: usize, in_flight: usize, length: Duration) -> 
 /// A thread that writes and syncs a separate file while another measurement runs. It stops when it is dropped.
 pub struct SyncProbe {
     running: mpsc::Sender<()>,
-    thread: JoinHandle<std::io::Result<Duration>>,
+    thread: JoinHandle<std::io::Result<SyncTimes>>,
 }
 
 impl SyncProbe {
@@ -49,23 +49,51 @@ impl SyncProbe {
         let file = filled_file(place)?;
         let (running, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let (mut at, mut longest) = (0, Duration::ZERO);
+            let (started, mut at, mut longest_first) = (Instant::now(), 0, Vec::new());
             while stopped.recv_timeout(PROBE_PAUSE) == Err(RecvTimeoutError::Timeout) {
                 let began = Instant::now();
                 file.write_all_at(&[b'.'; PROBE_BYTES], at as u64)?;
                 file.sync_data()?;
-                longest = longest.max(began.elapsed());
+                longest_first.push(began.elapsed());
                 at = (at + PROBE_BYTES) % FILE_BYTES;
             }
-            Ok(longest)
+            let length = started.elapsed();
+            longest_first.sort_unstable_by(|one, other| other.cmp(one));
+            Ok(SyncTimes { longest_first, length })
         });
         Ok(SyncProbe { running, thread })
     }
 
-    /// Stops the probe, and returns the longest duration of one write and its sync.
-    pub fn finish(self) -> anyhow::Result<Duration> {
+    /// Stops the probe, and returns its measurements.
+    pub fn finish(self) -> anyhow::Result<SyncTimes> {
         drop(self.running);
         Ok(self.thread.join().map_err(|_| anyhow!("the sync probe panicked"))??)
+    }
+}
+
+/// The durations of a [`SyncProbe`]'s writes, each with its sync.
+pub struct SyncTimes {
+    longest_first: Vec<Duration>,
+    /// The time for which the probe ran.
+    length: Duration,
+}
+
+impl SyncTimes {
+    pub fn longest(&self) -> Duration {
+        self.longest_first.first().copied().unwrap_or_default()
+    }
+
+    /// Returns a quantile of the time that a request would wait for the sync in progress, if requests arrive at a constant rate.
+    /// A quantile of the durations would be too low, because a stall delays many requests but counts as one sync.
+    pub fn wait_quantile(&self, part: f64) -> Duration {
+        // A sync makes requests wait longer than `wait` during its first `duration - wait`.
+        let allowed = self.length.mul_f64(1.0 - part);
+        let mut total = Duration::ZERO;
+        let waits = (1..).zip(&self.longest_first).map(|(count, duration)| {
+            total += *duration;
+            total.saturating_sub(allowed) / count
+        });
+        waits.max().unwrap_or_default()
     }
 }
 
@@ -87,4 +115,19 @@ fn filled_file(place: &Path) -> anyhow::Result<File> {
     file.write_all(&vec![0; FILE_BYTES])?;
     file.sync_all()?;
     Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stall_counts_for_its_duration() {
+        let times = SyncTimes {
+            longest_first: [500, 300, 1, 1].map(Duration::from_millis).to_vec(),
+            length: Duration::from_millis(1600),
+        };
+        let waits = [1.0, 0.9375, 0.75, 0.25].map(|part| times.wait_quantile(part).as_millis());
+        assert_eq!(waits, [500, 400, 200, 0]);
+    }
 }

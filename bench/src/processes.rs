@@ -85,6 +85,11 @@ impl Process {
         Ok(())
     }
 
+    /// Appends arguments to the command, for its next start.
+    pub fn add_arguments(&mut self, arguments: &[&str]) {
+        self.command.args(arguments);
+    }
+
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         let _ = self.child.kill();

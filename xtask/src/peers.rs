@@ -109,6 +109,7 @@ fn prepare(root: &Path, subcommand: &str, flags: &[String]) -> anyhow::Result<Co
         ])
         .arg(subcommand)
         .env("CARGO_TARGET_DIR", work_dir.join("build"))
+        .env("CARGO_BUILD_BUILD_DIR", root.join("target"))
         .env("PROTOC", python.join("bin/protoc"))
         .arg("--seachange")
         .arg(current_binary(root)?)

@@ -4,10 +4,14 @@ use std::time::{Duration, Instant};
 
 use super::comparison::{Figures, compare, on_cluster};
 use super::snapshots::Snapshots;
-use super::{Arguments, CONNECTIONS, REST, fill, mib, ms, without_errors};
+use super::{Arguments, CONNECTIONS, FULL_LOAD, REST, fill, mib, ms, restart, without_errors};
+use crate::binaries::CURRENT;
 use crate::load::{self, Load, Measured, Work, key};
 use crate::report::grouped;
 use crate::systems::{Cluster, Connection};
+
+/// The flag that sets the memory budget for the last measurement. Release 0.2.0 does not have it.
+const BUDGET: [&str; 2] = ["--memory-bytes", "512MiB"];
 
 /// The options of the large state benchmark.
 #[derive(Debug, clap::Args)]
@@ -54,7 +58,14 @@ pub async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             let programs = binary.programs(&package);
             let small = async |cluster: &mut Cluster| measure_small(arguments, workload, cluster).await;
             let small = on_cluster(arguments, &programs, nodes, small).await?;
-            let large = async |cluster: &mut Cluster| measure_large(arguments, workload, cluster, &small).await;
+            let has_budget = programs.serve_flags.iter().any(|flag| flag.starts_with(BUDGET[0]));
+            let large = async |cluster: &mut Cluster| {
+                let mut figures = measure_large(arguments, workload, cluster, &small).await?;
+                if binary.name == CURRENT && !has_budget {
+                    measure_with_budget(arguments, workload, cluster, &mut figures).await?;
+                }
+                Ok(figures)
+            };
             on_cluster(arguments, &programs, nodes, large).await
         })
         .await?;
@@ -116,6 +127,36 @@ async fn measure_large(
     figures.add("snapshots begun during that load", (snapshots.begun() - before) as f64);
     snapshots.add_figures(&mut figures).await?;
     Ok(figures)
+}
+
+/// Restarts the nodes with a memory budget, and measures them under full load. The peak memory includes their start.
+async fn measure_with_budget(
+    arguments: &Arguments,
+    workload: Workload,
+    cluster: &mut Cluster,
+    figures: &mut Figures,
+) -> anyhow::Result<()> {
+    let options = &arguments.large_state;
+    for node in &mut cluster.nodes {
+        node.add_arguments(&BUDGET);
+        restart::again(node)?;
+    }
+    for address in cluster.addresses() {
+        restart::said_ready(address).await?;
+    }
+    let connections = cluster.connect(CONNECTIONS, true).await?;
+    let load = Load {
+        in_flight: FULL_LOAD,
+        ..workload.load(arguments, options.large_rows)
+    };
+    let length = Duration::from_secs(options.large_seconds);
+    let measured = load::run(load, length, &connections, async || ()).await?;
+    without_errors(&measured)?;
+    let name = |figure: &str| format!("budget of {}, full load: {figure}", BUDGET[1]);
+    figures.add(name("commands per second"), measured.per_second);
+    figures.add(name("longest gap, ms"), ms(measured.longest_gap));
+    figures.add(name("peak resident memory, MiB"), mib(cluster.peak_memory()) as f64);
+    Ok(())
 }
 
 impl Workload {

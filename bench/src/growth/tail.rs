@@ -55,7 +55,7 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
     let (measured, late_max) = paced
         .run(Duration::from_secs(arguments.tail.tail_seconds), &connections)
         .await?;
-    let sync_max = probe.finish()?;
+    let syncs = probe.finish()?;
 
     let mut figures = Figures::default();
     figures.add("peak, commands per second", peak.per_second);
@@ -68,10 +68,11 @@ async fn measure(arguments: &Arguments, cluster: &Cluster) -> anyhow::Result<Fig
         ms(measured.quantile(0.999)) / ms(measured.quantile(0.5)),
     );
     figures.add("longest gap, ms", ms(measured.longest_gap));
-    figures.add("longest bare write and sync, ms", ms(sync_max));
+    figures.add("p99.9 of the wait for a bare sync, ms", ms(syncs.wait_quantile(0.999)));
+    figures.add("longest bare write and sync, ms", ms(syncs.longest()));
     figures.add(
         "longest gap beyond that sync, ms",
-        ms(measured.longest_gap.saturating_sub(sync_max)),
+        ms(measured.longest_gap.saturating_sub(syncs.longest())),
     );
     figures.add("longest delay of the load generator's timer, ms", ms(late_max));
     figures.add("failed commands", measured.errors as f64);
