@@ -8,7 +8,7 @@ use environment::{Environment, Instant};
 
 use crate::counters::Counters;
 use crate::driver::{BatchOutcome, Call, Done, Driver, NewBatch, NewRequest, Operation, Response};
-use crate::in_flight::InFlightLimiter;
+use crate::in_flight::{InFlightLimiter, response};
 use crate::wire::frames::{Get, IdempotencyKey, Outcome, Reply, Row, Submit};
 use crate::wire::{self, Code, CommandOutcome, CommandReply, Consistency, Problem};
 use crate::{Counts, Error, Options, Recovery, limits};
@@ -309,7 +309,7 @@ impl Client {
         if inner.requests.send(Call::One(request)).is_err() {
             return Done::unsent(no_task());
         }
-        done.await.unwrap_or_else(|_| Done::unsent(task_ended()))
+        response(done).await.unwrap_or_else(|| Done::unsent(task_ended()))
     }
 
     /// Submits commands in batches, and returns their outcomes in order.
@@ -339,7 +339,7 @@ impl Client {
         for (count, waiting) in waiting {
             let before = outcomes.len();
             match waiting {
-                Ok(waiting) => outcomes.extend(waiting.await.unwrap_or_default()),
+                Ok(waiting) => outcomes.extend(response(waiting).await.unwrap_or_default()),
                 Err(error) => outcomes.extend((0..count).map(|_| Some(Err(error.clone())))),
             }
             outcomes.resize_with(before + count, || None);

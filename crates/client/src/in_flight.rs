@@ -1,7 +1,14 @@
+//! A caller's waits for permits and for a response.
+//!
+//! They are exempt from Tokio's cooperative budget, which lets a task complete about 128 operations per turn. A task with many
+//! ready requests would otherwise poll all of them in every turn, and a backlog would take quadratic time to drain. The caller
+//! still yields, because each request needs the driver's task to complete.
+
 use std::sync::Arc;
 
-use environment::channel::{OwnedSemaphorePermit, Semaphore};
+use environment::channel::{OwnedSemaphorePermit, Semaphore, oneshot};
 use environment::{Environment, Instant, timeout};
+use tokio::task::unconstrained;
 
 use crate::{Error, Options, limits};
 
@@ -62,6 +69,11 @@ impl InFlightLimiter {
     }
 }
 
+/// Waits for the driver's response. Returns `None` if the driver has ended.
+pub(crate) async fn response<T>(receiver: oneshot::Receiver<T>) -> Option<T> {
+    unconstrained(receiver).await.ok()
+}
+
 async fn acquire(
     semaphore: &Arc<Semaphore>,
     count: usize,
@@ -75,5 +87,34 @@ async fn acquire(
     let left = deadline - environment.clock.now();
     // Box the slow path, which is rarely needed and would enlarge the future of every request.
     let acquiring = Box::pin(semaphore.clone().acquire_many_owned(count));
-    Box::pin(timeout(environment, left, acquiring)).await.ok()?.ok()
+    Box::pin(unconstrained(timeout(environment, left, acquiring)))
+        .await
+        .ok()?
+        .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn ready_requests_complete_in_one_turn() {
+        let (environment, semaphore) = (environment::real::environment(), Arc::new(Semaphore::new(0)));
+        let deadline = environment.clock.now() + Options::default().deadline;
+        let mut context = Context::from_waker(Waker::noop());
+        for _ in 0..1_000 {
+            let mut permit = pin!(acquire(&semaphore, 1, deadline, &environment));
+            assert!(permit.as_mut().poll(&mut context).is_pending());
+            semaphore.add_permits(1);
+            let permit = permit.poll(&mut context);
+            assert!(permit.map(|permit| permit.unwrap().forget()).is_ready());
+
+            let (sender, receiver) = oneshot::channel();
+            sender.send(()).unwrap();
+            assert!(pin!(response(receiver)).poll(&mut context).is_ready());
+        }
+    }
 }

@@ -90,7 +90,12 @@ const RULES: [Rule; 5] = [
 ];
 
 /// Exceptions to the rules: the file, the path that it may use, and the reason.
-const EXCEPTIONS: [(&str, &str, &str); 3] = [
+const EXCEPTIONS: [(&str, &str, &str); 5] = [
+    (
+        "crates/client/src/in_flight.rs",
+        "tokio::task",
+        "`unconstrained` needs no runtime, and has no effect in the simulator",
+    ),
     (
         "crates/edge/src/server/timer.rs",
         "std::time::Instant",
@@ -100,6 +105,11 @@ const EXCEPTIONS: [(&str, &str, &str); 3] = [
         "crates/store/src/state/fjall/stall.rs",
         "std::thread::sleep",
         "it waits for fjall's worker, which is a real thread, and the simulator has another backend",
+    ),
+    (
+        "crates/store/src/state/fjall/throttle.rs",
+        "std::thread::sleep",
+        "the simulator has another backend, and the pauses do not affect any result",
     ),
     (
         "crates/store/src/state/fjall/watch.rs",
