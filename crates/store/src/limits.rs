@@ -23,6 +23,10 @@ pub const LOG_PREPARE_STEP_BYTES: usize = 1 << 20;
 /// The size of one write of zeros. Linux caches a larger write as one folio, and later visits each of its blocks for every
 /// append and sync.
 pub const LOG_PREPARE_WRITE_BYTES: usize = 32 << 10;
+/// The duration from which the deletion of a log segment is followed by a pause.
+pub const LOG_REMOVAL_SLOW: Duration = Duration::from_millis(10);
+/// The longest pause between the deletions of two log segments.
+pub const LOG_REMOVAL_PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The size of one read from a log segment.
 pub const LOG_READ_BYTES: usize = 4 << 20;
 /// The duration of a log sync that triggers a warning.
