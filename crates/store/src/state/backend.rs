@@ -80,6 +80,9 @@ pub trait Backend: Send + Sync {
     /// # Errors
     /// Returns [`Error::Damaged`] with the name of a file that has changed.
     fn check_files(&self) -> Result<(), Error>;
+
+    /// Lets throttled compactions and scans run at full speed from now on, because closing the backend waits for them.
+    fn prepare_to_close(&self) {}
 }
 
 /// A consistent snapshot of the rows.

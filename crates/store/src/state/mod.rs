@@ -232,6 +232,13 @@ impl State {
     }
 }
 
+impl Drop for State {
+    fn drop(&mut self) {
+        // A snapshot in progress holds the backend after the node has stopped.
+        self.backend.prepare_to_close();
+    }
+}
+
 impl Checkpoint {
     /// Returns the number of rows to write.
     #[must_use]

@@ -2,11 +2,14 @@
 //! a table is one range. Each document is prefixed with its little-endian shape. Large rows are stored in separate blob
 //! files, so that compaction only moves pointers to them.
 
+mod compaction;
 mod errors;
 mod files;
 mod pinned;
 mod recover;
 mod stall;
+mod throttle;
+mod urgency;
 mod watch;
 mod writeback;
 
@@ -19,6 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use environment::real::RealDisk;
+use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable};
 use machine::{Row, Shape, StateError, StateRead, TableId};
 use parking_lot::Mutex;
@@ -32,11 +36,14 @@ use crate::limits::{
     FJALL_BLOB_STALE_RATIO, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
     FJALL_ROW_OVERHEAD_BYTES, FJALL_SEPARATION_BYTES,
 };
+use compaction::CompactionHook;
 use errors::catch_panics;
 use files::KnownFiles;
 use pinned::PinnedFiles;
+use throttle::Throttle;
+use urgency::Urgency;
 use watch::{Bounds, Watch};
-use writeback::{CompactionWriteback, Writeback};
+use writeback::Writeback;
 
 /// The name of the only keyspace.
 const KEYSPACE: &str = "rows";
@@ -75,6 +82,7 @@ pub struct FjallBackend {
     known: Mutex<KnownFiles>,
     /// The estimate as of the last write. Asking fjall would wait for a compaction.
     approximate_rows: AtomicU64,
+    urgency: Arc<Urgency>,
 }
 
 /// A snapshot of a [`FjallBackend`].
@@ -82,6 +90,7 @@ struct FjallView {
     directory: PathBuf,
     snapshot: fjall::Snapshot,
     rows: Keyspace,
+    urgency: Arc<Urgency>,
 }
 
 impl FjallBackend {
@@ -90,9 +99,11 @@ impl FjallBackend {
     /// # Errors
     /// See [`Error`].
     pub fn open(directory: &Path, options: FjallOptions) -> Result<FjallBackend, Error> {
+        let urgency = Arc::new(Urgency::default());
         let (database, rows) = catch_panics(directory, || {
-            let database = recover_database(directory, options)?;
+            let database = recover_database(directory, options, &urgency)?;
             let rows = open_rows(&database, directory)?;
+            urgency.update(&rows);
             Ok((database, rows))
         })?;
         match catch_panics(directory, || rows.get(FORMAT_KEY))? {
@@ -113,6 +124,7 @@ impl FjallBackend {
             database,
             rows,
             known: Mutex::default(),
+            urgency,
         })
     }
 
@@ -126,10 +138,13 @@ impl FjallBackend {
         self.rows.rotate_memtable()?;
         let mut files = self.rows.start_ingestion()?;
         let mut writeback = Writeback::new(&self.directory);
+        let mut throttle = Throttle::new(throttle::CHECKPOINT_SLOWDOWN);
         let mut stored = Vec::new();
         for (table, key, row) in batch {
             let key = FullKey::new(table, &key);
-            writeback.count(key.len() + row.as_ref().map_or(0, |row| row.document.len()))?;
+            let bytes = key.len() + row.as_ref().map_or(0, |row| row.document.len());
+            writeback.count(bytes)?;
+            throttle.count(bytes);
             match row {
                 Some(row) => {
                     stored_row(&row, &mut stored);
@@ -169,17 +184,21 @@ impl FjallBackend {
                 None => writes.remove(&self.rows, &*key),
             }
         }
+        self.urgency.update(&self.rows);
         stall::wait_for_capacity(&self.database, &self.rows)?;
         writes.commit()
     }
 }
 
 /// Opens the database. Everything that it returns is durable, even if the previous process ended with a failed fsync.
-fn recover_database(directory: &Path, options: FjallOptions) -> fjall::Result<Database> {
+fn recover_database(directory: &Path, options: FjallOptions, urgency: &Arc<Urgency>) -> fjall::Result<Database> {
     let open = || {
-        let writeback = Arc::new(CompactionWriteback(directory.to_owned()));
+        let hook = Arc::new(CompactionHook {
+            database: directory.to_owned(),
+            urgency: urgency.clone(),
+        });
         Database::builder(directory)
-            .with_compaction_filter_factories(Arc::new(move |_| Some(writeback.clone())))
+            .with_compaction_filter_factories(Arc::new(move |_| Some(hook.clone())))
             .cache_size(options.cache_bytes)
             .worker_threads(options.threads.max(1))
             .max_cached_files(Some(options.files.max(1)))
@@ -208,6 +227,10 @@ fn open_rows(database: &Database, directory: &Path) -> fjall::Result<Keyspace> {
         // options.
         KeyspaceCreateOptions::default()
             .max_memtable_size(FJALL_MEMTABLE_BYTES)
+            // Otherwise, a file's whole filter and index are single blocks of up to a megabyte. Once they no longer fit in a
+            // shard of the block cache, every read loads them again.
+            .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+            .index_block_partitioning_policy(PartitioningPolicy::all(true))
             .with_kv_separation(Some(
                 KvSeparationOptions::default()
                     .separation_threshold(FJALL_SEPARATION_BYTES)
@@ -345,6 +368,7 @@ impl Backend for FjallBackend {
         });
         let pinned = catch_panics(&self.directory, || {
             self.pinned.update(&self.rows);
+            self.urgency.update(&self.rows);
             (self.approximate_rows).store(self.rows.approximate_len() as u64, Ordering::Relaxed);
             Ok(())
         });
@@ -360,11 +384,22 @@ impl Backend for FjallBackend {
             directory: self.directory.clone(),
             snapshot: self.database.snapshot(),
             rows: self.rows.clone(),
+            urgency: self.urgency.clone(),
         })
     }
 
     fn check_files(&self) -> Result<(), Error> {
         self.known.lock().check(&self.directory)
+    }
+
+    fn prepare_to_close(&self) {
+        self.urgency.close();
+    }
+}
+
+impl Drop for FjallBackend {
+    fn drop(&mut self) {
+        self.prepare_to_close();
     }
 }
 
@@ -394,7 +429,11 @@ impl StateRead for FjallView {
 impl View for FjallView {
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error> {
         let mut all = catch_panics(&self.directory, || Ok(self.snapshot.iter(&self.rows)))?;
+        let mut throttle = Throttle::new(throttle::BACKGROUND_SLOWDOWN);
         while let Some((key, value)) = next_item(&self.directory, &mut all, false)? {
+            if self.urgency.throttles_scans() {
+                throttle.count(value.len());
+            }
             let Some((table, key)) = key.split_first_chunk::<TABLE_BYTES>() else {
                 // Skip the format marker.
                 continue;
@@ -426,6 +465,34 @@ mod tests {
         std::fs::remove_file(blobs.next().unwrap().unwrap().path()).unwrap();
         let error = FjallBackend::open(directory.path(), FjallOptions::default()).err();
         assert!(matches!(error, Some(Error::Damaged { .. })), "{error:?}");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn uncached_read_loads_only_small_blocks() {
+        let bytes_read = || {
+            let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+            counters.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let options = FjallOptions {
+            cache_bytes: 1,
+            ..FjallOptions::default()
+        };
+        let backend = FjallBackend::open(directory.path(), options).unwrap();
+        let row = Row {
+            shape: Shape(1),
+            document: vec![7; 100].into(),
+        };
+        let key = |number: u32| Bytes::from((2 * number).to_be_bytes().to_vec());
+        let rows = (0..60_000).map(|number| (TableId(1), key(number), Some(row.clone())));
+        backend.write(rows.collect()).unwrap();
+        for number in (0..60_000).step_by(997) {
+            let before = bytes_read();
+            assert_eq!(backend.get(TableId(1), &key(number)).unwrap(), Some(row.clone()));
+            assert!(bytes_read() - before < 32 << 10);
+            assert_eq!(backend.get(TableId(1), &(2 * number + 1).to_be_bytes()).unwrap(), None);
+        }
     }
 
     #[test]

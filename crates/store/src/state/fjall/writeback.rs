@@ -9,10 +9,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
-
 use super::files::DIRECTORIES;
-use crate::limits::{BACKGROUND_SYNC_BYTES, FJALL_SEPARATION_BYTES};
+use crate::limits::BACKGROUND_SYNC_BYTES;
 
 /// The subdirectory of a database that has one directory per keyspace.
 const KEYSPACES: &str = "keyspaces";
@@ -20,8 +18,6 @@ const KEYSPACES: &str = "keyspaces";
 const NEWEST_FILES: usize = 4;
 /// The size of the rows that are written between two checks of the files' sizes.
 const CHECK_BYTES: u64 = BACKGROUND_SYNC_BYTES / 4;
-/// The size that is counted for a row in a blob file, which a compaction may copy.
-const BLOB_BYTES_ASSUMED: usize = 16 << 10;
 
 /// Syncs a database's newest files as they grow. Durability does not depend on it, so a file that cannot be found is skipped.
 pub(super) struct Writeback {
@@ -105,35 +101,10 @@ fn size_of_file(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |metadata| metadata.len())
 }
 
-/// Gives each compaction of a database a [`Writeback`], as a filter that keeps every row.
-pub(super) struct CompactionWriteback(pub(super) PathBuf);
-
-impl Factory for CompactionWriteback {
-    fn name(&self) -> &str {
-        "writeback"
-    }
-
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(Writeback::new(&self.0))
-    }
-}
-
-impl CompactionFilter for Writeback {
-    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        // The row's size is unknown without reading it. An estimate that is too large only causes more checks.
-        let bytes = if item.is_indirection() {
-            BLOB_BYTES_ASSUMED
-        } else {
-            FJALL_SEPARATION_BYTES as usize
-        };
-        self.count(bytes)?;
-        Ok(Verdict::Keep)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::FJALL_SEPARATION_BYTES;
     use crate::state::{FjallBackend, FjallOptions};
 
     #[test]
