@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use machine::{Index, Setting};
+use machine::{Index, NodeId, Setting};
 use store::log::Log;
 use tracing::warn;
 
@@ -45,9 +45,11 @@ pub async fn run(
         if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
             group.purge(through).await;
         }
-        let may_postpone = exceeds_replay_limit(snapshot_bytes, interval_bytes, options.replay_keep_bytes)
-            && may_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve());
-        if pending_bytes < interval_bytes || may_postpone {
+        let staggered_bytes = staggered(pending_bytes, group.node());
+        let is_postponed = is_early(staggered_bytes, snapshot_bytes)
+            && has_space_to_postpone(pending_bytes, snapshot_bytes, disk_space.above_reserve())
+            && replay_allows_postponing(pending_bytes, snapshot_bytes, interval_bytes, options.replay_keep_bytes);
+        if staggered_bytes < interval_bytes || is_postponed {
             continue;
         }
         match maintenance.create().await {
@@ -87,18 +89,28 @@ fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn
     Some(Index(enough))
 }
 
-/// Returns whether a snapshot and one interval of log are too large to retain for replay. Otherwise, the next snapshot must
-/// not be postponed, because the longer log could exceed the limit.
-fn exceeds_replay_limit(snapshot_bytes: u64, interval_bytes: u64, keep_bytes: u64) -> bool {
-    snapshot_bytes.saturating_add(interval_bytes) > keep_bytes
+/// Returns the size of the log as this node counts it, which is up to an eighth less for a large log. All members apply the same
+/// entries, so they would otherwise write their snapshots at the same time, and no quorum would run at full speed.
+fn staggered(pending_bytes: u64, node: NodeId) -> u64 {
+    pending_bytes - pending_bytes.saturating_sub(SNAPSHOT_LARGE_BYTES) / 16 * (node.0 % 3)
 }
 
-/// Returns whether a snapshot that is due can wait until the log has grown by twice the size of the last, large snapshot.
-/// A node then writes at most half a byte of snapshot for each byte of log, as long as its state does not grow.
-///
-/// The disk must have space for twice the next snapshot, which is assumed to have grown by the size of the log.
-fn may_postpone(pending_bytes: u64, last_bytes: u64, free_bytes: u64) -> bool {
-    last_bytes >= SNAPSHOT_LARGE_BYTES && pending_bytes / 2 < last_bytes && free_bytes / 2 >= last_bytes + pending_bytes
+/// Returns whether the log has grown by less than twice the size of the last, large snapshot. A node that waits for that
+/// writes at most half a byte of snapshot for each byte of log, as long as its state does not grow.
+fn is_early(pending_bytes: u64, last_bytes: u64) -> bool {
+    last_bytes >= SNAPSHOT_LARGE_BYTES && pending_bytes / 2 < last_bytes
+}
+
+/// Returns whether the disk has space for twice the next snapshot, which is assumed to have grown by the size of the log.
+fn has_space_to_postpone(pending_bytes: u64, last_bytes: u64, free_bytes: u64) -> bool {
+    free_bytes / 2 >= last_bytes + pending_bytes
+}
+
+/// Returns whether a longer log has no effect on replay. Either the last snapshot and the log can be retained with one more
+/// interval after a switch, or the snapshot is too large to retain in any case.
+fn replay_allows_postponing(pending_bytes: u64, last_bytes: u64, interval_bytes: u64, keep_bytes: u64) -> bool {
+    let spare_bytes = keep_bytes.checked_sub(last_bytes.saturating_add(interval_bytes));
+    spare_bytes.is_none_or(|spare_bytes| pending_bytes < spare_bytes)
 }
 
 /// Returns the number of log bytes after which the next snapshot is due, given the size of the last snapshot. After a
@@ -129,18 +141,26 @@ mod tests {
     }
 
     #[test]
-    fn replayable_snapshot_is_not_postponed() {
-        assert!(!exceeds_replay_limit(400 << 20, 256 << 20, 1 << 30));
-        assert!(exceeds_replay_limit(700 << 20, 350 << 20, 1 << 30));
+    fn large_snapshots_are_staggered() {
+        let counted = |mib: u64| [1, 2, 3].map(|node| staggered(mib << 20, NodeId(node)) >> 20);
+        assert_eq!(counted(64), [64, 64, 64]);
+        assert_eq!(counted(256), [244, 232, 256]);
+    }
+
+    #[test]
+    fn postponed_log_fits_the_replay_limit() {
+        let allows = |log: u64, last: u64| replay_allows_postponing(log << 20, last << 20, 256 << 20, 1 << 30);
+        assert!(allows(400, 200));
+        assert!(allows(367, 400) && !allows(368, 400));
+        assert!(allows(1_500, 800), "this snapshot cannot be retained");
     }
 
     #[test]
     fn large_snapshot_waits_if_disk_has_space() {
         const GIB: u64 = 1 << 30;
-        assert!(may_postpone(2 * GIB - 1, GIB, 6 * GIB));
-        assert!(!may_postpone(2 * GIB, GIB, u64::MAX));
-        assert!(!may_postpone(GIB, GIB, 4 * GIB - 1));
-        assert!(!may_postpone(1, SNAPSHOT_LARGE_BYTES - 1, u64::MAX));
+        assert!(is_early(2 * GIB - 1, GIB) && !is_early(2 * GIB, GIB));
+        assert!(!is_early(1, SNAPSHOT_LARGE_BYTES - 1));
+        assert!(has_space_to_postpone(GIB, GIB, 4 * GIB) && !has_space_to_postpone(GIB, GIB, 4 * GIB - 1));
     }
 
     #[test]
