@@ -7,8 +7,10 @@ use store::limits::LOG_CACHE_BYTES;
 
 use super::{Limits, ServeFlags, Tiering, setting::Source as _};
 
-/// The smallest budget. Its request queue still holds the largest entry.
+/// The smallest budget.
 pub(super) const BUDGET_BYTES_MIN: u64 = 256 << 20;
+/// The smallest request queue, which still holds the largest entry.
+const REQUESTS_BYTES_MIN: usize = 32 << 20;
 
 /// A memory budget in bytes, if there is one. Each cache and buffer gets its default size or a fixed fraction of the budget,
 /// whichever is smaller. The remainder is for the binary, applications, connections and checkpoints in progress.
@@ -24,7 +26,7 @@ impl MemoryBudget {
     /// Returns the size of the cache of recent log entries.
     #[must_use]
     pub fn log_cache_bytes(self) -> usize {
-        self.fraction(16, LOG_CACHE_BYTES)
+        self.fraction(32, LOG_CACHE_BYTES)
     }
 
     /// Returns the sizes of the node's buffers.
@@ -32,9 +34,9 @@ impl MemoryBudget {
     pub fn buffers(self) -> BufferLimits {
         let default = BufferLimits::default();
         BufferLimits {
-            requests_bytes: self.fraction(8, default.requests_bytes),
-            apply_queue_bytes: self.fraction(16, default.apply_queue_bytes),
-            checkpoint_bytes: self.fraction(32, default.checkpoint_bytes),
+            requests_bytes: self.fraction(16, default.requests_bytes).max(REQUESTS_BYTES_MIN),
+            apply_queue_bytes: self.fraction(32, default.apply_queue_bytes),
+            checkpoint_bytes: self.fraction(64, default.checkpoint_bytes),
         }
     }
 
@@ -106,13 +108,13 @@ mod tests {
         let defaults = [256, 256, 64, 256, 64, 32];
         assert_eq!(sizes("", None).unwrap(), defaults);
         assert_eq!(sizes("", Some(16 << 10)).unwrap(), defaults);
-        assert_eq!(sizes("", Some(512)).unwrap(), [128, 64, 32, 64, 32, 16]);
+        assert_eq!(sizes("", Some(512)).unwrap(), [128, 64, 16, 32, 16, 8]);
     }
 
     #[test]
     fn configured_sizes_override_the_container() {
         let text = "memory_bytes = '1GiB'\ncache_bytes = '400MiB'";
-        assert_eq!(sizes(text, Some(512)).unwrap(), [400, 128, 64, 128, 64, 32]);
+        assert_eq!(sizes(text, Some(512)).unwrap(), [400, 128, 32, 64, 32, 16]);
     }
 
     #[test]
