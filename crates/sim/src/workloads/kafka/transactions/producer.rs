@@ -51,7 +51,7 @@ impl<'w> Producer<'w> {
             sequence: 0,
             has_retried: false,
         };
-        let mut result = producer.init().await;
+        let (mut result, mut is_last) = (producer.init().await, false);
         for number in 1.. {
             match result {
                 Err(Interruption::Violation(finding)) => return Err(finding),
@@ -62,11 +62,12 @@ impl<'w> Producer<'w> {
                     continue;
                 }
             }
-            if context.should_stop() {
+            if is_last {
                 break;
             }
+            is_last = context.should_stop();
             context.pause().await;
-            result = producer.transact(model, number).await;
+            result = producer.transact(model, number, is_last).await;
             if model.lock().commits.get(&number) == Some(&Commit::Acknowledged) {
                 on_commit();
             }
@@ -87,10 +88,11 @@ impl<'w> Producer<'w> {
         Ok(())
     }
 
-    async fn transact(&mut self, model: &Mutex<Model>, number: i64) -> Result<(), Interruption> {
+    /// Runs one transaction. The last one is aborted, so that the final check of the group's offset covers an abort.
+    async fn transact(&mut self, model: &Mutex<Model>, number: i64, is_last: bool) -> Result<(), Interruption> {
         self.write(number).await?;
         self.context.pause().await;
-        let choice = self.context.below(6);
+        let choice = self.context.below(if is_last { 2 } else { 6 });
         let mut end = EndTxn {
             transactional_id: ID.to_owned(),
             producer: self.identity.clone(),
