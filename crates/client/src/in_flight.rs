@@ -6,9 +6,8 @@
 
 use std::sync::Arc;
 
-use environment::channel::{OwnedSemaphorePermit, Semaphore, oneshot};
+use environment::channel::{OwnedSemaphorePermit, Semaphore, oneshot, unconstrained};
 use environment::{Environment, Instant, timeout};
-use tokio::task::unconstrained;
 
 use crate::{Error, Options, limits};
 

@@ -53,6 +53,8 @@ pub mod measure {
 /// waiters in order.
 pub mod channel {
     pub use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+    /// Exempts a wait from tokio's cooperative budget. It has no effect in the simulator.
+    pub use tokio::task::unconstrained;
 }
 
 /// A node's access to time, tasks, randomness and I/O. Clones share the same resources.

@@ -90,12 +90,7 @@ const RULES: [Rule; 5] = [
 ];
 
 /// Exceptions to the rules: the file, the path that it may use, and the reason.
-const EXCEPTIONS: [(&str, &str, &str); 5] = [
-    (
-        "crates/client/src/in_flight.rs",
-        "tokio::task",
-        "`unconstrained` needs no runtime, and has no effect in the simulator",
-    ),
+const EXCEPTIONS: [(&str, &str, &str); 4] = [
     (
         "crates/edge/src/server/timer.rs",
         "std::time::Instant",
