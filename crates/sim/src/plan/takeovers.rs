@@ -7,7 +7,10 @@ use super::Plan;
 use super::faults::Fault;
 use crate::fleet::Number;
 use crate::script::{Action, Condition, Event, NodeSelector, Script, Statement};
-use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
+use crate::world::{FileKind, MILLISECOND, Nanos, Rng, SECOND};
+
+/// The time for which a takeover's checkpoints are stalled. It usually includes the next takeover.
+const CHECKPOINT_STALL_MS: u64 = 4_000;
 
 /// Returns the script for `seed` if that seed selects a plan with two clusters, and `None` otherwise.
 pub fn plan(seed: u64) -> Option<Script> {
@@ -28,8 +31,9 @@ pub fn plan(seed: u64) -> Option<Script> {
     Some(plan.into_script(seed, nodes, second_nodes, None))
 }
 
-/// Draws takeovers in both directions, each as soon as the previous one has ended. The only faults are restarts, because with more
-/// faults few takeovers complete. Checkpoints are rare, so a restarted node replays earlier takeovers.
+/// Draws takeovers in both directions, each as soon as the previous one has ended. The main faults are restarts, because with more
+/// faults few takeovers complete. A takeover causes a checkpoint, so odd seeds stall the checkpoints of all but the first one. A
+/// restarted node then replays earlier takeovers.
 fn repeated(seed: u64, mut rng: Rng) -> Script {
     let (nodes, second_nodes) = [(1, 1), (1, 1), (3, 1), (1, 3)][rng.index(4)];
     let mut plan = Plan::new(rng, nodes + second_nodes, 0);
@@ -44,8 +48,12 @@ fn repeated(seed: u64, mut rng: Rng) -> Script {
             plan.draw_restart(0, nodes);
         }
         statements.extend(plan.actions.drain(..).map(|(_, action)| Statement::Now(action)));
+        statements.push(Statement::Until(Condition::Following));
+        if round > 0 && seed % 2 == 1 {
+            let stall = |number| Action::Stall(NodeSelector::Node(number), FileKind::State, CHECKPOINT_STALL_MS);
+            statements.extend((1..=plan.nodes).map(stall).map(Statement::Now));
+        }
         statements.extend([
-            Statement::Until(Condition::Following),
             Statement::Now(Action::Switch([1000, 3000, 8000][plan.rng.index(3)])),
             Statement::Await(Event::Opened, 6 * SECOND),
             Statement::Wait(plan.rng.between(100, 600) * MILLISECOND),
