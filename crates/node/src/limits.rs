@@ -147,7 +147,7 @@ pub const VERIFICATION_RETRY: Duration = Duration::from_secs(5);
 pub const CONVERSION_STEP: Duration = Duration::from_millis(20);
 /// Minimum interval between batches that a change is waiting for, as a multiple of the time to apply the previous batch. It
 /// applies only while the node has other work.
-pub const FILL_INTERVAL_FACTOR: u32 = 5;
+pub const FILL_INTERVAL_FACTOR: u32 = 10;
 /// Minimum pause between other background batches, as a multiple of the previous batch's duration.
 pub const CONVERSION_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of migrated rows in one entry.
