@@ -95,6 +95,10 @@ fn changed(value: Option<&[u8]>, fields: &[&Field<'_>], depth: usize, part: bool
     if !is_object && fields.iter().all(|field| field.value.is_none()) {
         return value.map(|value| json::value(value).to_vec());
     }
+    // The fields of different moves can overlap. The field that ends here contains the others.
+    if let Some(field) = fields.iter().find(|field| field.names.len() == depth) {
+        return field.value.map(<[u8]>::to_vec);
+    }
     let object = value.filter(|_| is_object).unwrap_or(b"{}");
     let output = merged(object, fields, depth, part);
     let was_empty = is_object && Items::of(object).next().is_none();
@@ -157,6 +161,14 @@ mod tests {
                 Ok(expected),
                 "{document:?} {other:?}"
             );
+        }
+    }
+
+    #[test]
+    fn overlapping_fields_are_removed_once() {
+        for fields in [["/a", "/a"], ["/a", "/a/b"], ["/a/b", "/a"]] {
+            let rest = built(Some(r#"{"a":{"b":1,"c":2},"d":3}"#), None, &fields);
+            assert_eq!(rest.as_deref(), Ok(r#"{"d":3}"#), "{fields:?}");
         }
     }
 
