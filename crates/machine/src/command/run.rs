@@ -290,7 +290,8 @@ impl Machine {
             }
             replace_row(digest, txn, table, key, row)
         })?;
-        let promised = tables.contract().map(|contract| &contract.events);
+        let contract = (!effects.events.is_empty()).then(|| tables.contract()).flatten();
+        let promised = contract.map(|contract| &contract.events);
         for (position, (key, value)) in effects.events.iter() {
             let stream = &tables.version.manifest.streams[position];
             let version = promised.map_or(EVENT_VERSION_FIRST, |events| events.version_of(stream));

@@ -137,6 +137,10 @@ impl Writes {
         for write in self.few.drain(..) {
             take(write.table, &self.keys[write.key], write.row)?;
         }
+        // Even an empty map takes time to consume, and most commands do not use it.
+        if self.many.is_empty() {
+            return Ok(());
+        }
         for (table, rows) in std::mem::take(&mut self.many) {
             for (key, row) in rows {
                 take(table, &key, row)?;
@@ -163,7 +167,9 @@ impl Writes {
 
     fn clear(&mut self) {
         self.few.clear();
-        self.many.clear();
+        if !self.many.is_empty() {
+            self.many.clear();
+        }
         self.keys.clear();
         self.keys.shrink_to(RETAINED_BYTES_MAX);
     }
@@ -197,6 +203,10 @@ impl Events {
             key_bytes: key.map(<[u8]>::len),
             value_bytes: value.len(),
         });
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.events.is_empty()
     }
 
     /// Returns all events, each with the position of its stream in the manifest.
