@@ -26,7 +26,8 @@ pub(crate) fn find<'d>(document: &'d [u8], pointer: &str) -> Option<&'d [u8]> {
 pub(crate) fn member<'d>(object: &'d [u8], name: &str) -> Option<&'d [u8]> {
     let object = skip_whitespace(object);
     let mut members = Items::of(object.starts_with(b"{").then_some(object)?);
-    Some(value(members.find(|member| member.is_named(name))?.value))
+    let (_, value) = members.with_values().find(|(member, _)| member.is_named(name))?;
+    Some(value)
 }
 
 /// Returns the name of an object's first member, including its quotes.
@@ -52,10 +53,26 @@ pub(crate) fn is_single_value(text: &[u8]) -> bool {
 
 /// Returns whether `text` is exactly one object whose members can all be iterated.
 pub(crate) fn is_object(text: &[u8]) -> bool {
+    is_regular_object(text) || is_iterable_object(text)
+}
+
+fn is_iterable_object(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     let mut members = Items::of(text);
     members.by_ref().for_each(drop);
     text.starts_with(b"{") && is_single_value(text) && members.reached_end()
+}
+
+/// Returns whether `text` is an object in which no unquoted name or value contains a quote or an opening bracket, which is true
+/// of every valid object. Such a member cannot extend into the next one, so the text remains an object if members are removed.
+pub(crate) fn is_regular_object(text: &[u8]) -> bool {
+    let opens = |byte: &u8| matches!(byte, b'"' | b'{' | b'[');
+    let is_regular = |token: &[u8]| token.first().is_some_and(opens) || !token.iter().any(opens);
+    let text = text.trim_ascii();
+    let mut members = Items::of(text);
+    text.starts_with(b"{")
+        && (members.with_values()).all(|(member, value)| is_regular(member.name) && is_regular(value))
+        && members.left == b"}"
 }
 
 /// Returns the first value of `text`, without anything that follows it.
@@ -124,12 +141,14 @@ impl<'d> Items<'d> {
         // The first byte determines whether the value is empty.
         (length(value.get(..1)?) > 0).then_some(Item { name, value })
     }
-}
 
-impl<'d> Iterator for Items<'d> {
-    type Item = Item<'d>;
+    /// Iterates over the items, each with its value, without anything that follows it.
+    pub(crate) fn with_values(&mut self) -> impl Iterator<Item = (Item<'d>, &'d [u8])> {
+        std::iter::from_fn(|| self.next_with_value())
+    }
 
-    fn next(&mut self) -> Option<Item<'d>> {
+    #[inline]
+    fn next_with_value(&mut self) -> Option<(Item<'d>, &'d [u8])> {
         let mut name: &[u8] = &[];
         if self.named {
             let (before, rest) = self.left.split_at(length(self.left));
@@ -143,12 +162,23 @@ impl<'d> Iterator for Items<'d> {
         }
         let rest = skip_whitespace(&value[length..]);
         self.left = rest.strip_prefix(b",").map_or(rest, skip_whitespace);
-        Some(Item { name, value })
+        Some((Item { name, value }, &value[..length]))
+    }
+}
+
+impl<'d> Iterator for Items<'d> {
+    type Item = Item<'d>;
+
+    fn next(&mut self) -> Option<Item<'d>> {
+        self.next_with_value().map(|(item, _)| item)
     }
 }
 
 fn skip_whitespace(text: &[u8]) -> &[u8] {
-    let blanks = text.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
+    let blanks = text
+        .iter()
+        .take_while(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
+        .count();
     &text[blanks..]
 }
 
@@ -173,7 +203,7 @@ pub(crate) fn length(text: &[u8]) -> usize {
             at
         }
         Some(_) | None => {
-            let ends = |byte: &u8| b",:]} \t\r\n".contains(byte);
+            let ends = |byte: &u8| matches!(byte, b',' | b':' | b']' | b'}' | b' ' | b'\t' | b'\r' | b'\n');
             text.iter().position(ends).unwrap_or(text.len())
         }
     }
@@ -259,7 +289,16 @@ pub(crate) fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn regular_object_is_iterable(text in r#"\{(("a"|b|"|\{|):("c"|1|1"|1\[|\{\}|\[|"\}"|)[, ]?){0,3}\}?\}"#) {
+            prop_assert_eq!(is_object(text.as_bytes()), is_iterable_object(text.as_bytes()));
+        }
+    }
 
     fn found(document: &str, pointer: &str) -> Option<String> {
         let value = find(document.as_bytes(), pointer)?;

@@ -4,6 +4,10 @@ use std::borrow::Cow;
 
 use crate::tables::model::json::{self, Items};
 
+/// The range of the initial capacity of a merged object, which otherwise follows the size of its input.
+const INITIAL_BYTES_MIN: usize = 128;
+const INITIAL_BYTES_MAX: usize = 1 << 10;
+
 /// The error for a document that is not a JSON object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it is no JSON object, and fields of one move")]
@@ -20,18 +24,48 @@ struct Field<'d> {
 pub(crate) fn with_fields_of(
     document: Option<&[u8]>,
     other: Option<&[u8]>,
-    fields: &[String],
+    fields: &[impl AsRef<str>],
     part: bool,
 ) -> Result<Vec<u8>, NotAnObject> {
     let (document, other) = (object(document)?, object(other)?);
     let fields = fields.iter().map(|pointer| {
-        let names: Vec<Cow<'_, str>> = pointer.split('/').skip(1).map(json::unescaped).collect();
+        let names: Vec<Cow<'_, str>> = pointer.as_ref().split('/').skip(1).map(json::unescaped).collect();
         // Pointers descend only into objects, because an array element is not a field.
         let value = names.iter().try_fold(other, |object, name| json::member(object, name));
         Field { names, value }
     });
     let fields: Vec<Field<'_>> = fields.collect();
     Ok(merged(document, &fields.iter().collect::<Vec<_>>(), 0, part))
+}
+
+/// Returns the name of a field of `document` that is not among `taken`. With `left_out`, only those fields count, because a move
+/// copies all others. The fields of `left_out` must not overlap.
+pub(super) fn first_not_taken(
+    document: &[u8],
+    taken: &[&str],
+    left_out: Option<&[String]>,
+) -> Result<Option<String>, NotAnObject> {
+    // A split of top-level fields drops nothing, so building the remaining fields is unnecessary.
+    let is_taken = |field: &String| field.rfind('/') == Some(0) && taken.contains(&field.as_str());
+    if left_out.is_some_and(|fields| fields.len() == taken.len() && fields.iter().all(is_taken))
+        && json::is_regular_object(document)
+    {
+        return Ok(None);
+    }
+    first_remaining(document, taken, left_out)
+}
+
+fn first_remaining(
+    document: &[u8],
+    taken: &[&str],
+    left_out: Option<&[String]>,
+) -> Result<Option<String>, NotAnObject> {
+    let rest = with_fields_of(Some(document), None, taken, true)?;
+    let rest = match left_out {
+        Some(fields) => with_fields_of(None, Some(&rest), fields, true)?,
+        None => rest,
+    };
+    Ok(json::first_name(&rest))
 }
 
 fn object(document: Option<&[u8]>) -> Result<&[u8], NotAnObject> {
@@ -41,7 +75,8 @@ fn object(document: Option<&[u8]>) -> Result<&[u8], NotAnObject> {
 
 /// Returns `object` with `fields` applied. The first `depth` names of each field's path lead to `object`.
 fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec<u8> {
-    let mut output = vec![b'{'];
+    let mut output = Vec::with_capacity(object.len().clamp(INITIAL_BYTES_MIN, INITIAL_BYTES_MAX));
+    output.push(b'{');
     let mut put = |name: &[u8], value: &[u8]| {
         if output.len() > 1 {
             output.push(b',');
@@ -51,10 +86,10 @@ fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec
         output.extend_from_slice(value);
     };
     let mut seen: Vec<&str> = Vec::new();
-    for member in Items::of(object) {
+    for (member, value) in Items::of(object).with_values() {
         let names = fields.iter().map(|field| &*field.names[depth]);
         let Some(name) = names.into_iter().find(|name| member.is_named(name)) else {
-            put(member.name, json::value(member.value));
+            put(member.name, value);
             continue;
         };
         if seen.contains(&name) {
@@ -85,24 +120,24 @@ fn under<'f, 'd>(fields: &[&'f Field<'d>], name: &str, depth: usize) -> Vec<&'f 
 }
 
 /// Returns the new value of a member that either is one of `fields` or contains some of them.
-fn changed(value: Option<&[u8]>, fields: &[&Field<'_>], depth: usize, part: bool) -> Option<Vec<u8>> {
+fn changed<'d>(value: Option<&'d [u8]>, fields: &[&Field<'d>], depth: usize, part: bool) -> Option<Cow<'d, [u8]>> {
     if let [field] = fields
         && field.names.len() == depth
     {
-        return field.value.map(<[u8]>::to_vec);
+        return field.value.map(Cow::Borrowed);
     }
     let is_object = value.is_some_and(|value| value.starts_with(b"{"));
     if !is_object && fields.iter().all(|field| field.value.is_none()) {
-        return value.map(|value| json::value(value).to_vec());
+        return value.map(json::value).map(Cow::Borrowed);
     }
     // The fields of different moves can overlap. The field that ends here contains the others.
     if let Some(field) = fields.iter().find(|field| field.names.len() == depth) {
-        return field.value.map(<[u8]>::to_vec);
+        return field.value.map(Cow::Borrowed);
     }
     let object = value.filter(|_| is_object).unwrap_or(b"{}");
     let output = merged(object, fields, depth, part);
     let was_empty = is_object && Items::of(object).next().is_none();
-    (!part || was_empty || output != b"{}").then_some(output)
+    (!part || was_empty || output != b"{}").then_some(Cow::Owned(output))
 }
 
 #[cfg(test)]
@@ -112,11 +147,10 @@ mod tests {
     use super::*;
 
     fn built(document: Option<&str>, other: Option<&str>, fields: &[&str]) -> Result<String, NotAnObject> {
-        let fields: Vec<String> = fields.iter().map(|field| (*field).to_owned()).collect();
         let output = with_fields_of(
             document.map(str::as_bytes),
             other.map(str::as_bytes),
-            &fields,
+            fields,
             document.is_none(),
         )?;
         Ok(String::from_utf8(output).unwrap())
@@ -180,6 +214,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn quote_in_scalar_is_still_detected() {
+        let document = br#"{"x":a"b,"p":c"d,"y":"}"}"#;
+        assert!(json::is_object(document));
+        let found = first_not_taken(document, &["/p"], Some(&["/p".to_owned()]));
+        assert_eq!(found, Err(NotAnObject));
+    }
+
     fn document() -> impl Strategy<Value = String> {
         const VALUES: &[&str] = &["1", "null", "{}", r#"{"b":1}"#, r#"{"b":[],"c":3}"#, r#""x""#];
         let member = |name: &'static str| {
@@ -193,6 +235,17 @@ mod tests {
     }
 
     proptest! {
+        /// Released binaries have no shortcut, and must get the same result, even for invalid JSON.
+        #[test]
+        fn shortcut_does_not_change_dropped_field(
+            document in r#"\{(("a"|"b"|"\\u0061"|a|):("c"|1|1"|1\[|\{"b":1\}|\[|"\}"|)[, ]?){0,4}\}"#,
+            taken in proptest::sample::subsequence(vec!["/a", "/b", "/a/b", "/a"], 0..4),
+            left_out in proptest::sample::subsequence(vec!["/a".to_owned(), "/b".to_owned()], 0..3),
+        ) {
+            let (document, left_out) = (document.as_bytes(), Some(&left_out[..]));
+            prop_assert_eq!(first_not_taken(document, &taken, left_out), first_remaining(document, &taken, left_out));
+        }
+
         /// Splitting a document and merging the parts restores it, whichever fields it has.
         #[test]
         fn split_fields_round_trip(document in document(), nested in any::<bool>()) {

@@ -10,10 +10,9 @@ use bytes::Bytes;
 
 use super::indexes::describe_rows;
 use super::indexes::listing::ViolationDelta;
-use super::json;
 use crate::manifest::Error;
 use crate::{ChangeId, Manifest, RowViolation, Shape, TableId, TimeMs, Version, limits, record, variants};
-use fields::{NotAnObject, with_fields_of};
+use fields::{NotAnObject, first_not_taken};
 
 /// The state of an application's moves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -204,20 +203,15 @@ pub(crate) fn dropped_field<'m>(
     moves: impl Iterator<Item = &'m Direction>,
     document: &[u8],
 ) -> Result<Option<String>, NotAnObject> {
-    let (mut taken, mut retained) = (Vec::new(), None);
+    let (mut taken, mut left_out) = (Vec::new(), None);
     for direction in moves {
         match &direction.document {
-            Some(MoveProgram::Pick { fields }) => taken.extend(fields.iter().cloned()),
-            Some(MoveProgram::Keep { fields }) => retained = Some(fields),
+            Some(MoveProgram::Pick { fields }) => taken.extend(fields.iter().map(String::as_str)),
+            Some(MoveProgram::Keep { fields }) => left_out = Some(&fields[..]),
             _ => return Ok(None),
         }
     }
-    let rest = with_fields_of(Some(document), None, &taken, true)?;
-    let rest = match retained {
-        Some(fields) => with_fields_of(None, Some(&rest), fields, true)?,
-        None => rest,
-    };
-    Ok(json::first_name(&rest))
+    first_not_taken(document, &taken, left_out)
 }
 
 /// Moves the next rows of a table. After the switch, checks them for missing parts instead.
