@@ -63,8 +63,8 @@ fn is_iterable_object(text: &[u8]) -> bool {
     text.starts_with(b"{") && is_single_value(text) && members.reached_end()
 }
 
-/// Returns whether `text` is an object in which no unquoted name or value contains a quote or an opening bracket, which is true
-/// of every valid object. Such a member cannot extend into the next one, so the text remains an object if members are removed.
+/// Returns whether `text` is an object whose members have no quote or opening bracket within an unquoted name or value. That is
+/// true of every valid object. No member can then extend into the next one, so the text remains an object if some are removed.
 pub(crate) fn is_regular_object(text: &[u8]) -> bool {
     let opens = |byte: &u8| matches!(byte, b'"' | b'{' | b'[');
     let is_regular = |token: &[u8]| token.first().is_some_and(opens) || !token.iter().any(opens);
@@ -334,6 +334,12 @@ mod tests {
             assert!(length(document.as_bytes()) <= document.len());
             assert!(Items::of(document.as_bytes()).count() < 2);
         }
+    }
+
+    #[test]
+    fn stray_quote_can_end_an_object_early() {
+        assert!(!is_object(br#"{a":1,"b":"}"}"#));
+        assert!(!is_object(br#"{"a":1","b":"}"}"#));
     }
 
     #[test]

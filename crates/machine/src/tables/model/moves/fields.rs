@@ -1,12 +1,12 @@
 //! Copying selected fields between documents, leaving all other fields unchanged.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 use crate::tables::model::json::{self, Items};
 
-/// The range of the initial capacity of a merged object, which otherwise follows the size of its input.
-const INITIAL_BYTES_MIN: usize = 128;
-const INITIAL_BYTES_MAX: usize = 1 << 10;
+/// Bounds the initial capacity of a merged object, which is otherwise the size of its input.
+const INITIAL_BYTES: RangeInclusive<usize> = 128..=1024;
 
 /// The error for a document that is not a JSON object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,7 @@ pub(super) fn first_not_taken(
     taken: &[&str],
     left_out: Option<&[String]>,
 ) -> Result<Option<String>, NotAnObject> {
-    // A split of top-level fields drops nothing, so building the remaining fields is unnecessary.
+    // If both lists have the same top-level fields, no field is dropped, and the remaining fields need not be built.
     let is_taken = |field: &String| field.rfind('/') == Some(0) && taken.contains(&field.as_str());
     if left_out.is_some_and(|fields| fields.len() == taken.len() && fields.iter().all(is_taken))
         && json::is_regular_object(document)
@@ -75,7 +75,7 @@ fn object(document: Option<&[u8]>) -> Result<&[u8], NotAnObject> {
 
 /// Returns `object` with `fields` applied. The first `depth` names of each field's path lead to `object`.
 fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec<u8> {
-    let mut output = Vec::with_capacity(object.len().clamp(INITIAL_BYTES_MIN, INITIAL_BYTES_MAX));
+    let mut output = Vec::with_capacity(object.len().clamp(*INITIAL_BYTES.start(), *INITIAL_BYTES.end()));
     output.push(b'{');
     let mut put = |name: &[u8], value: &[u8]| {
         if output.len() > 1 {
@@ -130,7 +130,8 @@ fn changed<'d>(value: Option<&'d [u8]>, fields: &[&Field<'d>], depth: usize, par
     if !is_object && fields.iter().all(|field| field.value.is_none()) {
         return value.map(json::value).map(Cow::Borrowed);
     }
-    // The fields of different moves can overlap. The field that ends here contains the others.
+    // The fields of different moves can overlap. This check must follow the previous one, because released binaries retain an
+    // overlapping field that is not an object.
     if let Some(field) = fields.iter().find(|field| field.names.len() == depth) {
         return field.value.map(Cow::Borrowed);
     }
@@ -199,10 +200,12 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_fields_are_removed_once() {
+    fn overlapping_fields_remove_only_objects() {
         for fields in [["/a", "/a"], ["/a", "/a/b"], ["/a/b", "/a"]] {
             let rest = built(Some(r#"{"a":{"b":1,"c":2},"d":3}"#), None, &fields);
             assert_eq!(rest.as_deref(), Ok(r#"{"d":3}"#), "{fields:?}");
+            let scalar = built(Some(r#"{"a":1}"#), None, &fields);
+            assert_eq!(scalar.as_deref(), Ok(r#"{"a":1}"#), "{fields:?}");
         }
     }
 
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn quote_in_scalar_is_still_detected() {
+    fn quote_in_scalar_disables_shortcut() {
         let document = br#"{"x":a"b,"p":c"d,"y":"}"}"#;
         assert!(json::is_object(document));
         let found = first_not_taken(document, &["/p"], Some(&["/p".to_owned()]));
@@ -243,7 +246,10 @@ mod tests {
             left_out in proptest::sample::subsequence(vec!["/a".to_owned(), "/b".to_owned()], 0..3),
         ) {
             let (document, left_out) = (document.as_bytes(), Some(&left_out[..]));
-            prop_assert_eq!(first_not_taken(document, &taken, left_out), first_remaining(document, &taken, left_out));
+            let same: Vec<&str> = left_out.into_iter().flatten().map(String::as_str).collect();
+            for taken in [taken, same] {
+                prop_assert_eq!(first_not_taken(document, &taken, left_out), first_remaining(document, &taken, left_out));
+            }
         }
 
         /// Splitting a document and merging the parts restores it, whichever fields it has.
