@@ -137,6 +137,6 @@ pub use tables::model::moves::{
     Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove,
 };
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
-pub use tables::moves::next_move;
+pub use tables::moves::{next_move, planned as planned_moves};
 pub use tables::timers::FAILED_TIMERS;
 pub use wording::{translate, translate_about, translate_with};

@@ -9,7 +9,7 @@ use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, problems};
 use crate::service::Api;
-use crate::tables::{moves, timers, unmatched_fields};
+use crate::tables::{moves, overlapping_moves, timers, unmatched_fields};
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
 
@@ -40,6 +40,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;
+    overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
     let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
 
     let moved = moves::size(&api, &plan, &preview.moves).await?;

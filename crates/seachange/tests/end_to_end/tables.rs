@@ -268,6 +268,28 @@ async fn any_application_can_store_blobs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn overlapping_moves_are_rejected() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.install("resources-1");
+    let row = json!([{"id": "a", "kind": "server", "properties": {"size": "small"}}]);
+    line.ok(&["send", "resources", "import", &row.to_string()]);
+    let split = package("resources-1", "resources.wasm", |manifest| {
+        let copy_to = |table| {
+            let fields = "fields = [\"properties\"]";
+            format!("\n[[tables]]\nname = \"{table}\"\n[[moves]]\nfrom = \"resources\"\nto = \"{table}\"\n{fields}\n")
+        };
+        manifest.replace("version = 1", "version = 2") + &["x", "y"].map(copy_to).concat()
+    });
+    let directory = split.path().display().to_string();
+    for flags in [&[][..], &["--finalize"], &["--dry-run"]] {
+        let upgrade = line.run(&[&["app", "upgrade", "resources", &directory], flags].concat());
+        assert_mentions(&upgrade.err, &["(malformed)", "\"/properties\""]);
+    }
+    assert!(line.ok(&["get", "resources", "resources", "a"]).contains("small"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rekeying_works_unless_keys_collide() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);

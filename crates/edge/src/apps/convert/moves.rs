@@ -11,9 +11,8 @@ use super::{ContractError, pointer};
 /// move of the remaining fields to the new table of the same name.
 ///
 /// # Errors
-/// Returns a human-readable message if a move has conflicting options, or if two moves take the same field.
+/// Returns a human-readable message if a move has conflicting options.
 pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, ContractError> {
-    check_overlaps(manifest)?;
     let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
     let mut moves = Vec::new();
     for spec in &manifest.moves {
@@ -39,28 +38,6 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, Contract
         moves.push(read_one(spec, since(spec))?);
     }
     Ok(moves)
-}
-
-/// Fails if two moves of one version take the same field from a table, or if one takes a part of the other's field.
-fn check_overlaps(manifest: &wire::Manifest) -> Result<(), ContractError> {
-    let mut fields = Vec::new();
-    for spec in &manifest.moves {
-        let source = (&spec.from, spec.since.unwrap_or(manifest.version));
-        // With a trailing slash, a field sorts directly before the fields within it.
-        fields.extend(spec.fields.iter().map(|field| (source, pointer(field) + "/", &spec.to)));
-    }
-    fields.sort_unstable();
-    for ((source, outer, to), (next_source, inner, next_to)) in fields.iter().zip(fields.iter().skip(1)) {
-        if source == next_source && to != next_to && inner.starts_with(outer) {
-            return Err(ContractError::Move {
-                from: source.0.clone(),
-                to: (*next_to).clone(),
-                reason: "another move from that table also takes one of its fields, and a revert could restore only one \
-                         copy: list each field in only one move",
-            });
-        }
-    }
-    Ok(())
 }
 
 fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, ContractError> {
@@ -180,25 +157,6 @@ mod tests {
         let mut shown = manifest("");
         shown.moves = show(Some(&contract));
         assert_eq!(read(&shown).unwrap(), contract.moves);
-    }
-
-    #[test]
-    fn field_moves_to_only_one_table() {
-        let is_accepted = |first: &str, second: &str, since: u32| {
-            let one =
-                |to: &str, field: &str| format!("[[moves]]\nfrom = \"old\"\nto = \"{to}\"\nfields = [\"{field}\"]\n");
-            let moves = format!(
-                "{}{}since = {since}",
-                one("resources", first),
-                one("properties", second)
-            );
-            read(&manifest(&moves)).is_ok()
-        };
-        for (first, second) in [("a", "/a"), ("a", "a/b"), ("a/b", "a")] {
-            assert!(!is_accepted(first, second, 2), "{first} {second}");
-            assert!(is_accepted(first, second, 1), "{first} {second}");
-        }
-        assert!(is_accepted("a", "ab", 2) && is_accepted("a/b", "a/c", 2));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::codes::ApiError;
 use crate::http::check_numbers;
 use crate::http::json::parse;
 use crate::service::{Api, Call, Encoded, Operation, Written};
+use crate::tables::overlapping_moves;
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
@@ -41,6 +42,7 @@ pub(crate) async fn plan(api: &Api, call: Call<ExtendedPlanRequest>) -> Result<W
     plan.manifest
         .check()
         .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
+    overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
     programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
     api.propose_plan(call.request, plan_entry(plan, safeguards)).await
 }

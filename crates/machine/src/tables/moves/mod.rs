@@ -21,7 +21,8 @@ use crate::{
 
 pub(crate) use backfill::blockers;
 pub use backfill::next_move;
-pub(crate) use spec::{check_due, planned};
+pub(crate) use spec::check_due;
+pub use spec::planned;
 
 impl Catalog {
     /// Returns the target table of that name, if the upcoming version moves rows into it.

@@ -103,11 +103,8 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, declared: &[T
 }
 
 /// Returns the moves that a plan would perform.
-pub(crate) fn planned<'s>(
-    catalog: &'s Catalog,
-    plan: &PlanApplication,
-    declared: &'s [TableMove],
-) -> Vec<&'s TableMove> {
+#[must_use]
+pub fn planned<'s>(catalog: &'s Catalog, plan: &PlanApplication, declared: &'s [TableMove]) -> Vec<&'s TableMove> {
     let name = &plan.manifest.application;
     let before = catalog.active_version(name).map(|version| version.manifest.version);
     before.map_or_else(Vec::new, |before| due(catalog, name, before, declared))

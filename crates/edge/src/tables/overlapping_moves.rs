@@ -1,0 +1,112 @@
+//! Rejects a plan in which two moves copy the same field from one table.
+//!
+//! Apply cannot move a row in which such a field is a scalar, and release 0.2.0 stops at a row in which it is an object. The
+//! behavior of apply cannot change for released levels, so the plan is checked before it is proposed.
+
+use std::collections::BTreeMap;
+
+use machine::{Catalog, Direction, MoveProgram, PlanApplication, Safeguards, TableMove, planned_moves};
+
+use crate::codes::ApiError;
+
+/// One direction of a move, and the table that it writes.
+type Writer<'m> = (&'m Direction, &'m str);
+
+/// Checks the moves that the plan would run, including their reverse direction if the plan can be reverted.
+pub(crate) fn check(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), ApiError> {
+    let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
+    let moves = planned_moves(catalog, plan, declared);
+    let problem = find(&moves, false).or_else(|| find(&moves, true).filter(|_| !plan.finalize));
+    problem.map_or(Ok(()), |problem| {
+        Err(ApiError::malformed(format!(
+            "invalid manifest: {problem}. List each field in only one of these moves; the request had no effect"
+        )))
+    })
+}
+
+/// Describes an overlap in the forward direction, or in the reverse direction if `back` is set.
+fn find(moves: &[&TableMove], back: bool) -> Option<String> {
+    let mut by_source = BTreeMap::<&str, Vec<Writer<'_>>>::new();
+    for one in moves {
+        let (source, writer) = if back {
+            (&one.to, (&one.back, one.from.as_str()))
+        } else {
+            (&one.from, (&one.forward, one.to.as_str()))
+        };
+        by_source.entry(source).or_default().push(writer);
+    }
+    by_source.into_iter().find_map(|(source, writers)| {
+        let (field, one, other) = overlap(&writers)?;
+        let (first, second) = if back { ("to", "from") } else { ("from", "to") };
+        Some(format!(
+            "the moves {first} table {source:?} {second} tables {one:?} and {other:?} both copy the field {field:?}"
+        ))
+    })
+}
+
+/// Returns a field that two of the moves from one table copy, and the tables that they write.
+fn overlap<'m>(writers: &[Writer<'m>]) -> Option<(&'m str, &'m str, &'m str)> {
+    let mut copied = Vec::new();
+    for (direction, table) in writers {
+        match &direction.document {
+            Some(MoveProgram::Pick { fields }) => {
+                // With a trailing slash, a field sorts directly before the fields within it.
+                copied.extend(fields.iter().map(|field| (format!("{field}/"), field.as_str(), *table)));
+            }
+            Some(MoveProgram::Keep { .. }) => {}
+            // Apply compares the fields of a table's moves only if all of them copy fields.
+            Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }) | None => return None,
+        }
+    }
+    copied.sort_unstable();
+    let mut pairs = copied.iter().zip(copied.iter().skip(1));
+    pairs.find_map(|((outer, _, one), (inner, field, other))| {
+        (one != other && inner.starts_with(outer)).then_some((*field, *one, *other))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether moves that each copy one of `fields` overlap. An empty field stands for a move of whole rows.
+    fn overlaps(fields: &[&str]) -> bool {
+        let direction = |field: &&str| Direction {
+            key: None,
+            document: (!field.is_empty()).then(|| MoveProgram::Pick {
+                fields: vec![(*field).to_owned()],
+            }),
+        };
+        let directions: Vec<Direction> = fields.iter().map(direction).collect();
+        overlap(&directions.iter().zip(["x", "y", "z"]).collect::<Vec<_>>()).is_some()
+    }
+
+    #[test]
+    fn equal_and_nested_fields_overlap() {
+        assert!(overlaps(&["/a", "/a"]) && overlaps(&["/a/b", "/a-b", "/a"]));
+        assert!(!overlaps(&["/a", "/ab"]) && !overlaps(&["/a/b", "/a/c"]));
+    }
+
+    #[test]
+    fn merge_overlaps_only_in_reverse() {
+        let fields = vec!["/name".to_owned()];
+        let direction = Direction {
+            key: None,
+            document: Some(MoveProgram::Pick { fields }),
+        };
+        let moves = ["users", "admins"].map(|from| TableMove {
+            from: from.to_owned(),
+            to: "people".to_owned(),
+            since: machine::Version(2),
+            forward: direction.clone(),
+            back: direction.clone(),
+        });
+        let moves = moves.each_ref();
+        assert!(find(&moves, false).is_none() && find(&moves, true).is_some());
+    }
+
+    #[test]
+    fn whole_row_move_permits_overlaps() {
+        assert!(!overlaps(&["/a", "/a", ""]));
+    }
+}
