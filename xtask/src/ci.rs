@@ -9,8 +9,8 @@ use anyhow::Context;
 
 use crate::peers::{cargo, run_checked};
 use crate::{
-    alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, python, releases,
-    repository, tidy, typescript,
+    alerts, arrows, clients, console, counts, dependencies, doc_examples, guests, kafka, mutants, peers, python,
+    releases, repository, tidy, typescript,
 };
 
 /// A step's name and its function.
@@ -56,11 +56,12 @@ const WAITING: [Step; 8] = [
 ];
 
 /// Steps that mostly compile. They run in a process of lower priority, at the same time as [`WAITING`].
-const COMPILING: [Step; 3] = [
+const COMPILING: [Step; 4] = [
     ("clippy", |root| {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "--deny", "warnings"];
         run_cargo(root, &arguments)
     }),
+    ("benchmark lints", peers::lint),
     ("guests", |_| guests::run(&["--check".to_owned()])),
     ("releases", releases::run),
 ];
