@@ -40,7 +40,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;
-    overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
+    let overlap = overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
     let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
 
     let moved = moves::size(&api, &plan, &preview.moves).await?;
@@ -61,6 +61,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
         })
         .chain(moved)
         .chain(unmatched)
+        .chain(overlap)
         .chain(dropped_usage)
         .chain(dropped_timers)
         .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use client::wire::{Check, Verdict};
 use machine::{Catalog, Direction, MoveProgram, PlanApplication, Safeguards, TableMove, planned_moves};
 
 use crate::codes::ApiError;
@@ -12,16 +13,29 @@ use crate::codes::ApiError;
 /// One direction of a move, and the table that it writes.
 type Writer<'m> = (&'m Direction, &'m str);
 
-/// Checks the moves that the plan would run, including their reverse direction if the plan can be reverted.
-pub(crate) fn check(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), ApiError> {
+/// Checks the moves that the plan would run, including their reverse direction if the plan can be reverted. Returns a warning for a
+/// merge that cannot be reverted, which is correct only if its sources have the same value in the field.
+pub(crate) fn check(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Result<Option<Check>, ApiError> {
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let moves = planned_moves(catalog, plan, declared);
-    let problem = find(&moves, false).or_else(|| find(&moves, true).filter(|_| !plan.finalize));
-    problem.map_or(Ok(()), |problem| {
-        Err(ApiError::malformed(format!(
+    match (find(&moves, false), find(&moves, true)) {
+        (None, None) => Ok(None),
+        (None, Some(problem)) if plan.finalize => Ok(Some(Check {
+            name: "fields".to_owned(),
+            verdict: Verdict::Warning,
+            what: format!(
+                "{problem}. If both tables have a key, one row overwrites the other's value, or removes it if that row lacks the \
+                 field. Continue only if such rows have the same value"
+            ),
+        })),
+        (Some(problem), _) | (None, Some(problem)) => Err(ApiError::malformed(format!(
             "invalid manifest: {problem}. List each field in only one of these moves; the request had no effect"
-        )))
-    })
+        ))),
+    }
 }
 
 /// Describes an overlap in the forward direction, or in the reverse direction if `back` is set.

@@ -290,6 +290,26 @@ async fn overlapping_moves_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn overlapping_merge_requires_finalize_and_warns() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let first = package("resources-1", "resources.wasm", |manifest| {
+        format!("{manifest}\n[[tables]]\nname = \"old\"\n")
+    });
+    line.ok(&["app", "install", &first.path().display().to_string()]);
+    let merge = package("resources-1", "resources.wasm", |manifest| {
+        let copy = |from| format!("\n[[moves]]\nfrom = \"{from}\"\nto = \"resources\"\nfields = [\"kind\"]\n");
+        manifest.replace("version = 1", "version = 2") + &["resources", "old"].map(copy).concat()
+    });
+    let directory = merge.path().display().to_string();
+    let upgrade = |flags: &[&str]| line.run(&[&["app", "upgrade", "resources", &directory], flags].concat());
+    assert_mentions(&upgrade(&[]).err, &["(malformed)", "\"/kind\""]);
+    let finalized = upgrade(&["--finalize"]);
+    assert_eq!(finalized.code, 0, "{finalized:?}");
+    assert_mentions(&finalized.err, &["warning", "\"/kind\""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rekeying_works_unless_keys_collide() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
