@@ -1,7 +1,8 @@
-//! Rejects a plan in which two moves copy the same field from one table.
+//! Rejects a plan in which two moves copy the same field from one table, or to one table.
 //!
-//! Apply cannot move a row in which such a field is a scalar, and release 0.2.0 stops at a row in which it is an object. The
-//! behavior of apply cannot change for released levels, so the plan is checked before it is proposed.
+//! In the first case, apply cannot move a row in which the field is a scalar, and release 0.2.0 stops if it is an object. In the
+//! second case, one move can overwrite the other's value. The behavior of apply cannot change for released levels, so the plan is
+//! checked before it is proposed.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +14,8 @@ use crate::codes::ApiError;
 /// One direction of a move, and the table that it writes.
 type Writer<'m> = (&'m Direction, &'m str);
 
-/// Checks the moves that the plan would run, including their reverse direction if the plan can be reverted. Returns a warning for a
-/// merge that cannot be reverted, which is correct only if its sources have the same value in the field.
+/// Checks the moves that the plan would run. Returns a warning instead of an error if the operator has accepted an overlapping
+/// merge, which requires `finalize` and `allow_breaking`.
 pub(crate) fn check(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -22,20 +23,27 @@ pub(crate) fn check(
 ) -> Result<Option<Check>, ApiError> {
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let moves = planned_moves(catalog, plan, declared);
-    match (find(&moves, false), find(&moves, true)) {
-        (None, None) => Ok(None),
-        (None, Some(problem)) if plan.finalize => Ok(Some(Check {
-            name: "fields".to_owned(),
-            verdict: Verdict::Warning,
-            what: format!(
-                "{problem}. If both tables have a key, one row overwrites the other's value, or removes it if that row lacks the \
-                 field. Continue only if such rows have the same value"
-            ),
-        })),
-        (Some(problem), _) | (None, Some(problem)) => Err(ApiError::malformed(format!(
-            "invalid manifest: {problem}. List each field in only one of these moves; the request had no effect"
-        ))),
+    let rejected = |problem: String, advice: &str| {
+        ApiError::malformed(format!(
+            "invalid manifest: {problem}. {advice}; the request had no effect"
+        ))
+    };
+    if let Some(problem) = find(&moves, false) {
+        return Err(rejected(problem, "List each field in only one of these moves"));
     }
+    let Some(problem) = find(&moves, true) else {
+        return Ok(None);
+    };
+    let what = format!("{problem}. If both tables have a key, one row overwrites or removes the other's value");
+    if !(plan.finalize && safeguards.allow_breaking.is_some()) {
+        let advice = "List the field in only one move, or accept this with --finalize and --allow-breaking REASON";
+        return Err(rejected(what, advice));
+    }
+    Ok(Some(Check {
+        name: "fields".to_owned(),
+        verdict: Verdict::Warning,
+        what,
+    }))
 }
 
 /// Describes an overlap in the forward direction, or in the reverse direction if `back` is set.

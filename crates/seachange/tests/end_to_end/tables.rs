@@ -290,7 +290,7 @@ async fn overlapping_moves_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn overlapping_merge_requires_finalize_and_warns() {
+async fn overlapping_merge_must_be_accepted() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let first = package("resources-1", "resources.wasm", |manifest| {
@@ -303,8 +303,10 @@ async fn overlapping_merge_requires_finalize_and_warns() {
     });
     let directory = merge.path().display().to_string();
     let upgrade = |flags: &[&str]| line.run(&[&["app", "upgrade", "resources", &directory], flags].concat());
-    assert_mentions(&upgrade(&[]).err, &["(malformed)", "\"/kind\""]);
-    let finalized = upgrade(&["--finalize"]);
+    for flags in [&[][..], &["--finalize"], &["--allow-breaking", "equal"]] {
+        assert_mentions(&upgrade(flags).err, &["(malformed)", "\"/kind\""]);
+    }
+    let finalized = upgrade(&["--finalize", "--allow-breaking", "equal"]);
     assert_eq!(finalized.code, 0, "{finalized:?}");
     assert_mentions(&finalized.err, &["warning", "\"/kind\""]);
 }

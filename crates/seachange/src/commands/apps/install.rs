@@ -61,7 +61,7 @@ pub struct UpgradeArguments {
     /// Revert automatically if the new version refuses more than N commands that the old one would have applied
     #[arg(long, value_name = "N", conflicts_with = "finalize")]
     pub refusals_max: Option<u64>,
-    /// Allow dropping commands that clients may still send, for the given reason; they are rejected after the switch
+    /// Allow dropping commands that clients may still send, or merging tables that share a field, for the given reason
     #[arg(long, value_name = "REASON")]
     pub allow_breaking: Option<String>,
     /// First convert every stored row to the new shape and back on non-leader nodes, and switch only if all rows
