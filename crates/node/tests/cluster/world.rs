@@ -260,13 +260,18 @@ impl World {
         (self.start(name, &[1], None).await, reason)
     }
 
-    /// Restarts the node whenever it requests that, until its state matches that of `others`.
+    /// Restarts the node whenever it requests that, until its state matches that of `others` and the leader knows it. Until
+    /// then, the leader may offer another snapshot, which causes another restart.
     pub async fn catch_up(&self, name: &str, mut member: Member, others: &[&Member]) -> Member {
         loop {
             let reason = {
                 let mut all = others.to_vec();
                 all.push(&member);
-                let (ended, agreed) = (member.node.ended(), self.agree(&all));
+                let agreed = async {
+                    self.agree(&all).await;
+                    self.acknowledged(&member, &all).await;
+                };
+                let ended = member.node.ended();
                 futures::pin_mut!(ended, agreed);
                 match futures::future::select(ended, agreed).await {
                     futures::future::Either::Right(((), _)) => None,
@@ -283,6 +288,16 @@ impl World {
             drop(member.cluster);
             member = self.start(name, &[1], None).await;
         }
+    }
+
+    /// Waits until the leader, which is one of `members`, knows that `member` has the entries that it has applied.
+    async fn acknowledged(&self, member: &Member, members: &[&Member]) {
+        let Status { node, applied, .. } = member.cluster.status();
+        self.until(member, "the acknowledgement", |_, _| {
+            let mut known = members.iter().flat_map(|member| member.cluster.status().members);
+            known.any(|known| known.node == node && known.matched >= Some(applied))
+        })
+        .await;
     }
 
     /// Starts three voters that can run `versions`, and installs version 1 of the application.
