@@ -104,6 +104,8 @@ pub const FJALL_ROW_OVERHEAD_BYTES: usize = 64;
 /// The number of uncompacted level-0 files at which checkpoints are no longer written directly as new files. Every read
 /// must check each of these files.
 pub const FJALL_FILES_MAX: usize = 12;
+/// The maximum number of keys in the in-memory filters of level-0 files. The filters then use 5 MB.
+pub const FJALL_FILTERED_KEYS_MAX: u64 = 4_000_000;
 /// The maximum number of streams that keep their last segment open. Other streams open it for each write, so that
 /// partitions cannot exhaust the process's file descriptors.
 pub const STREAMS_OPEN_MAX: usize = 256;

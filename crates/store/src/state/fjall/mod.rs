@@ -5,6 +5,7 @@
 mod compaction;
 mod errors;
 mod files;
+mod filters;
 mod pinned;
 mod recover;
 mod stall;

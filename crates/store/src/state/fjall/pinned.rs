@@ -4,10 +4,15 @@
 //! its last output and the new list, which takes hundreds of milliseconds on a busy disk. The store changes only when a
 //! checkpoint is written, so point reads use the memtable and the files as of the last write instead.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use fjall::{AbstractTree, Keyspace, Slice};
 use lsm_tree::table::filter::standard_bloom::Builder as BloomFilter;
 use lsm_tree::{InternalValue, SeqNo, ValueType};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+
+use super::filters::Filters;
 
 /// A function that returns the newest entry of a key. It is a closure because lsm-tree does not export the types that it holds.
 type Lookup = Box<dyn Fn(&[u8]) -> lsm_tree::Result<Option<InternalValue>> + Send + Sync>;
@@ -15,20 +20,25 @@ type Lookup = Box<dyn Fn(&[u8]) -> lsm_tree::Result<Option<InternalValue>> + Sen
 /// A keyspace's memtable and table files as of the last write. Files that have since been compacted stay on disk until the
 /// next write.
 #[derive(Default)]
-pub(super) struct PinnedFiles(RwLock<Option<Lookup>>);
+pub(super) struct PinnedFiles {
+    lookup: RwLock<Option<Lookup>>,
+    filters: Mutex<Filters>,
+    /// The number of point reads that have reached a file since the files were pinned.
+    file_reads: Arc<AtomicU64>,
+}
 
 impl PinnedFiles {
     /// Pins the current contents of `rows`. The only writer must call this after each write, even if the write has failed.
     pub(super) fn update(&self, rows: &Keyspace) {
-        let current = pin(rows);
-        let previous = std::mem::replace(&mut *self.0.write(), current);
+        let current = self.pin(rows);
+        let previous = std::mem::replace(&mut *self.lookup.write(), current);
         // Dropping the files can delete them, so the lock is not held.
         drop(previous);
     }
 
     /// Returns the same value as [`Keyspace::get`].
     pub(super) fn get(&self, rows: &Keyspace, key: &[u8]) -> fjall::Result<Option<Slice>> {
-        let pinned = self.0.read().as_ref().map(|lookup| lookup(key));
+        let pinned = self.lookup.read().as_ref().map(|lookup| lookup(key));
         let Some(entry) = pinned.transpose()? else {
             return rows.get(key);
         };
@@ -39,27 +49,36 @@ impl PinnedFiles {
             Some((ValueType::Indirection, _)) => rows.get(key),
         }
     }
-}
 
-/// Returns `None` if a memtable is waiting to be flushed, because sealed memtables are not accessible.
-fn pin(rows: &Keyspace) -> Option<Lookup> {
-    // Entries move from the active memtable to a sealed one, and then to a file. Looking in that order misses none of them.
-    let memtable = rows.tree.active_memtable();
-    if rows.sealed_memtable_count() > 0 {
-        return None;
-    }
-    let version = rows.tree.current_version();
-    let runs: Vec<_> = version.iter_levels().flat_map(|level| level.iter()).cloned().collect();
-    Some(Box::new(move |key| {
-        if let Some(entry) = memtable.get(key, SeqNo::MAX) {
-            return Ok(Some(entry));
+    /// Returns `None` if a memtable is waiting to be flushed, because sealed memtables are not accessible.
+    fn pin(&self, rows: &Keyspace) -> Option<Lookup> {
+        // Entries move from the active memtable to a sealed one, and then to a file. Looking in that order misses none of them.
+        let memtable = rows.tree.active_memtable();
+        if rows.sealed_memtable_count() > 0 {
+            return None;
         }
-        let hash = BloomFilter::get_hash(key);
-        // The runs are ordered from the newest to the oldest.
-        let tables = runs.iter().filter_map(|run| run.get_for_key(key));
-        let mut entries = tables.filter_map(|table| table.get(key, SeqNo::MAX, hash).transpose());
-        entries.next().transpose()
-    }))
+        let version = rows.tree.current_version();
+        let runs: Vec<_> = version.iter_levels().flat_map(|level| level.iter()).cloned().collect();
+        let file_reads = self.file_reads.clone();
+        let mut current = self.filters.lock();
+        let level_0 = version.l0().iter().flat_map(|run| run.iter());
+        *current = current.updated(level_0, file_reads.swap(0, Ordering::Relaxed));
+        let filters = current.clone();
+        Some(Box::new(move |key| {
+            if let Some(entry) = memtable.get(key, SeqNo::MAX) {
+                return Ok(Some(entry));
+            }
+            let hash = BloomFilter::get_hash(key);
+            // The runs are ordered from the newest to the oldest.
+            let mut tables = runs.iter().filter_map(|run| run.get_for_key(key)).peekable();
+            if tables.peek().is_some() {
+                file_reads.fetch_add(1, Ordering::Relaxed);
+            }
+            let tables = tables.filter(|table| filters.may_contain(table, hash));
+            let mut entries = tables.filter_map(|table| table.get(key, SeqNo::MAX, hash).transpose());
+            entries.next().transpose()
+        }))
+    }
 }
 
 #[cfg(test)]
@@ -110,6 +129,39 @@ mod tests {
             drop(compaction);
             assert_eq!(rows, Ok(([Some(row(1)), Some(row(2)), None], true)));
         });
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn read_skips_files_without_the_key() {
+        let read_calls = || {
+            let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+            counters.split_whitespace().nth(5).unwrap().parse::<u64>().unwrap()
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let options = FjallOptions {
+            cache_bytes: 1,
+            ..FjallOptions::default()
+        };
+        let backend = FjallBackend::open(directory.path(), options).unwrap();
+        // Writing to the tree directly bypasses the worker, so the files stay in level 0.
+        let (rows, pinned) = (&backend.rows, &backend.pinned);
+        for file in 0..6_u32 {
+            for number in 0..100 {
+                let _ = rows.tree.insert((10 * number + file).to_be_bytes(), "value", 1);
+            }
+            rows.tree.flush_active_memtable(0).unwrap();
+        }
+        let calls_for_absent_keys = || {
+            pinned.update(rows);
+            let before = read_calls();
+            for number in 0..99_u32 {
+                assert_eq!(pinned.get(rows, &(10 * number + 9).to_be_bytes()).unwrap(), None);
+            }
+            read_calls() - before
+        };
+        assert!(calls_for_absent_keys() >= 6 * 99);
+        assert!(calls_for_absent_keys() < 99);
     }
 
     #[derive(Debug, Clone)]
