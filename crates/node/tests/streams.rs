@@ -1,8 +1,10 @@
 //! Streams on complete nodes: manual and automatic trimming, identical contents on every node, and consumers across
 //! leader changes.
 
+#[path = "support/state.rs"]
+mod state;
+
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +17,6 @@ use machine::{
 };
 use node::{Config, ExitReason, MaintenanceOptions, Node, Retention};
 use sdk::{Application, Command, Context, Refusal, Reply};
-use store::state::{FjallBackend, FjallOptions};
 use store::streams::StreamOptions;
 use tempfile::TempDir;
 
@@ -119,11 +120,7 @@ impl World {
                 ..MaintenanceOptions::default()
             },
         };
-        let backend = |directory: &Path| {
-            let backend = FjallBackend::open(directory, FjallOptions::default())?;
-            Ok(Arc::new(backend) as Arc<dyn store::state::Backend>)
-        };
-        let started = Node::start(config, self.environment.clone(), backend, listener).await;
+        let started = Node::start(config, self.environment.clone(), state::open_state, listener).await;
         let node = started.expect("the node starts");
         Member {
             name,

@@ -6,6 +6,7 @@ use machine::Consistency;
 use node::StartError;
 use node::limits::REBUILDS_MAX;
 
+use crate::state::open_state;
 use crate::world::{World, stop, total};
 
 /// Returns every file under `directory` whose path contains `part`, largest first.
@@ -71,14 +72,13 @@ async fn corrupt_state_is_rebuilt_from_local_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scan_detects_silent_corruption_and_rebuilds() {
     use machine::{Row, Shape, TableId};
-    use store::state::{Backend, FjallBackend, FjallOptions};
     let mut world = World::new();
     world.maintenance.snapshot_log_bytes = 1;
     world.maintenance.log_keep_entries = 0;
     let [a, b, c] = world.three(100).await;
     stop(c).await;
     {
-        let backend = FjallBackend::open(&world.data("c").join("state"), FjallOptions::default()).expect("it opens");
+        let backend = open_state(&world.data("c").join("state")).expect("it opens");
         let row = Row {
             shape: Shape(1),
             document: bytes::Bytes::from_static(b"99999"),
@@ -94,7 +94,7 @@ async fn scan_detects_silent_corruption_and_rebuilds() {
     let c = world.start("c", &[1], None).await;
     let (c, reason) = world.start_again("c", c).await;
     assert!(reason.contains("checksum"), "{reason}");
-    world.agree(&[&a, &b, &c]).await;
+    let c = world.catch_up("c", c, &[&a, &b]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, "100");
     for member in [a, b, c] {
         stop(member).await;

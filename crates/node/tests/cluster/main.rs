@@ -20,6 +20,8 @@ mod recovery;
 mod replay;
 mod safeguards;
 mod snapshots;
+#[path = "../support/state.rs"]
+mod state;
 mod tasks;
 mod timers;
 mod world;

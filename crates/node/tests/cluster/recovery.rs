@@ -1,15 +1,13 @@
 //! Recovery from a surviving member after a majority of the voters is permanently lost.
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::sync::Arc;
 
 use environment::timeout;
 use machine::{Index, NodeId, Recover};
 use node::{ExitReason, PlannedLog, RecoveryError, StartError, Survivor};
 use store::log::{Identity, Log};
-use store::state::{Backend, Error, FjallBackend, FjallOptions};
 
+use crate::state::open_state;
 use crate::world::{WAIT_TIMEOUT, World, stop};
 
 fn planned_log(survivor: &Survivor) -> PlannedLog {
@@ -19,12 +17,8 @@ fn planned_log(survivor: &Survivor) -> PlannedLog {
     }
 }
 
-fn backend(directory: &Path) -> Result<Arc<dyn Backend>, Error> {
-    Ok(Arc::new(FjallBackend::open(directory, FjallOptions::default())?))
-}
-
 async fn collect(world: &World, name: &str) -> Survivor {
-    let reported = node::collect(&world.environment, backend, &world.data(name)).await;
+    let reported = node::collect(&world.environment, open_state, &world.data(name)).await;
     reported.expect("the survivor's data can be read")
 }
 
@@ -37,7 +31,7 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     world.voters(&a, 5).await;
     world.agree(&[&a, &b, &c, &d, &e]).await;
     let dead: BTreeSet<NodeId> = [&c, &d, &e].map(|member| member.cluster.status().node).into();
-    let running = node::collect(&world.environment, backend, &world.data("a")).await;
+    let running = node::collect(&world.environment, open_state, &world.data("a")).await;
     assert!(running.unwrap_err().to_string().contains("in use"));
     // Node b misses a command that the others acknowledge.
     stop(b).await;
@@ -61,7 +55,7 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     let recover = |name: &'static str, survivor: &Survivor| {
         let (last, how) = (planned_log(survivor), how(survivor));
         let (environment, data) = (world.environment.clone(), world.data(name));
-        async move { node::recover(&environment, backend, &data, last, how).await }
+        async move { node::recover(&environment, open_state, &data, last, how).await }
     };
     let error = recover("b", &a).await.unwrap_err();
     assert!(matches!(error, RecoveryError::OtherNode(_)), "{error:?}");
@@ -130,7 +124,7 @@ async fn interrupted_recovery_must_be_repeated() {
             committed: survivor.committed,
             reason: "a fire".into(),
         };
-        node::recover(&world.environment, backend, &data, planned_log(&survivor), how)
+        node::recover(&world.environment, open_state, &data, planned_log(&survivor), how)
     };
     let first = recover().await.unwrap();
     drop_last_record(&world, "a", &survivor).await;

@@ -18,8 +18,9 @@ use machine::{
 use node::{Config, ExitReason, MaintenanceOptions, Node, StartError};
 use sdk::{Application, Command, Context, Migration, Refusal, Reply};
 use store::log::LogOptions;
-use store::state::{FjallBackend, FjallOptions};
 use tempfile::TempDir;
+
+use crate::state::open_state;
 
 /// An application that adds to a total. Version 2 adds twice the amount.
 pub struct Adder(pub u64);
@@ -100,6 +101,9 @@ pub const ITSELF: &str = "itself";
 
 /// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of restarts after which a node is assumed never to catch up.
+const RESTARTS_MAX: usize = 20;
 
 impl World {
     pub fn new() -> World {
@@ -225,7 +229,7 @@ impl World {
             buffers: Default::default(),
         };
         (self.configure)(&mut config);
-        let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());
+        let damaged = AtomicU32::new(damaged);
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);
             if damaged
@@ -237,8 +241,7 @@ impl World {
                     detail: "a test".to_owned(),
                 });
             }
-            let backend = open_state(&*clock, directory)?;
-            Ok(Arc::new(backend) as Arc<dyn store::state::Backend>)
+            open_state(directory)
         };
         let node = Node::start(config, self.environment.clone(), backend, listener).await?;
         Ok(Member {
@@ -263,7 +266,7 @@ impl World {
     /// Restarts the node whenever it requests that, until its state matches that of `others` and the leader knows it. Until
     /// then, the leader may offer another snapshot, which causes another restart.
     pub async fn catch_up(&self, name: &str, mut member: Member, others: &[&Member]) -> Member {
-        loop {
+        for _ in 0..RESTARTS_MAX {
             let reason = {
                 let mut all = others.to_vec();
                 all.push(&member);
@@ -288,6 +291,7 @@ impl World {
             drop(member.cluster);
             member = self.start(name, &[1], None).await;
         }
+        panic!("{name} did not catch up within {RESTARTS_MAX} restarts")
     }
 
     /// Waits until the leader, which is one of `members`, knows that `member` has the entries that it has applied.
@@ -425,18 +429,6 @@ impl World {
         if agreed.await.is_err() {
             let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
             panic!("the members did not reach the same index: {seen:#?}");
-        }
-    }
-}
-
-/// Opens the state, retrying while tasks of the previous node still hold its lock. A real process would release the
-/// lock on exit. The loop needs no sleep, because Fjall pauses on each attempt.
-fn open_state(clock: &dyn Clock, directory: &Path) -> Result<FjallBackend, store::state::Error> {
-    let deadline = clock.now() + WAIT_TIMEOUT;
-    loop {
-        match FjallBackend::open(directory, FjallOptions::default()) {
-            Err(store::state::Error::Store { detail, .. }) if detail.contains("Locked") && clock.now() < deadline => {}
-            opened => return opened,
         }
     }
 }
