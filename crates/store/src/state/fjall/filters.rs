@@ -70,12 +70,12 @@ mod tests {
 
     const KEYS: u64 = 1_600;
 
-    /// Returns a store with one level-0 file, which has a value or a tombstone for each of the first `KEYS` numbers.
+    /// Returns a store with one level-0 file. It has the format marker, and a value or a tombstone for each number in `1..KEYS`.
     fn store(directory: &std::path::Path) -> (FjallBackend, Table) {
         let backend = FjallBackend::open(directory, FjallOptions::default()).unwrap();
         // Writing to the tree directly bypasses the worker, so the file is not moved to another level.
         let tree = &backend.rows.tree;
-        for number in 0..KEYS {
+        for number in 1..KEYS {
             let _ = match number % 2 {
                 0 => tree.insert(number.to_be_bytes(), "value", 1),
                 _ => tree.remove(number.to_be_bytes(), 1),
@@ -83,6 +83,7 @@ mod tests {
         }
         tree.flush_active_memtable(0).unwrap();
         let file = tree.current_version().iter_tables().next().unwrap().clone();
+        assert_eq!(file.metadata.item_count, KEYS);
         (backend, file)
     }
 
@@ -96,7 +97,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (_backend, file) = store(directory.path());
         let filters = Filters::default().updated([&file].into_iter(), KEYS);
-        assert_eq!(matches(&filters, &file, 0..KEYS), KEYS);
+        assert_eq!(matches(&filters, &file, 1..KEYS), KEYS - 1);
         assert!(matches(&filters, &file, KEYS..2 * KEYS) < KEYS / 20);
     }
 
