@@ -35,6 +35,10 @@ pub(crate) fn check(
         return Ok(None);
     };
     let what = format!("{problem}. If both tables have a key, one row overwrites or removes the other's value");
+    // A rehearsal also runs the moves in reverse, even if the change is finalized at its switch.
+    if safeguards.rehearse.is_some() {
+        return Err(rejected(what, "List the field in only one move, or omit the rehearsal"));
+    }
     if !(plan.finalize && safeguards.allow_breaking.is_some()) {
         let advice = "List the field in only one move, or accept this with --finalize and --allow-breaking REASON";
         return Err(rejected(what, advice));
@@ -58,7 +62,7 @@ fn find(moves: &[&TableMove], back: bool) -> Option<String> {
         by_source.entry(source).or_default().push(writer);
     }
     by_source.into_iter().find_map(|(source, writers)| {
-        let (field, one, other) = overlap(&writers)?;
+        let (field, one, other) = overlap(&writers, back)?;
         let (first, second) = if back { ("to", "from") } else { ("from", "to") };
         Some(format!(
             "the moves {first} table {source:?} {second} tables {one:?} and {other:?} both copy the field {field:?}"
@@ -67,17 +71,26 @@ fn find(moves: &[&TableMove], back: bool) -> Option<String> {
 }
 
 /// Returns a field that two of the moves from one table copy, and the tables that they write.
-fn overlap<'m>(writers: &[Writer<'m>]) -> Option<(&'m str, &'m str, &'m str)> {
-    let mut copied = Vec::new();
+fn overlap<'m>(writers: &[Writer<'m>], back: bool) -> Option<(&'m str, &'m str, &'m str)> {
+    let (mut copied, mut remainder) = (Vec::new(), None);
     for (direction, table) in writers {
         match &direction.document {
             Some(MoveProgram::Pick { fields }) => {
                 // With a trailing slash, a field sorts directly before the fields within it.
                 copied.extend(fields.iter().map(|field| (format!("{field}/"), field.as_str(), *table)));
             }
-            Some(MoveProgram::Keep { .. }) => {}
+            Some(MoveProgram::Keep { fields }) => remainder = Some((fields, *table)),
+            // A program in a merge does not prevent the other moves from overwriting each other.
+            Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }) | None if back => {}
             // Apply compares the fields of a table's moves only if all of them copy fields.
             Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }) | None => return None,
+        }
+    }
+    // The implicit move of a split table copies every field except those that leave the table.
+    if let Some((leaving, split)) = remainder.filter(|_| back) {
+        let is_leaving = |path: &str| leaving.iter().any(|field| path.starts_with(&format!("{field}/")));
+        if let Some((_, field, other)) = copied.iter().find(|(path, ..)| !is_leaving(path)) {
+            return Some((field, split, other));
         }
     }
     copied.sort_unstable();
@@ -93,6 +106,10 @@ mod tests {
 
     /// Returns whether moves that each copy one of `fields` overlap. An empty field stands for a move of whole rows.
     fn overlaps(fields: &[&str]) -> bool {
+        overlaps_in(fields, false)
+    }
+
+    fn overlaps_in(fields: &[&str], back: bool) -> bool {
         let direction = |field: &&str| Direction {
             key: None,
             document: (!field.is_empty()).then(|| MoveProgram::Pick {
@@ -100,7 +117,7 @@ mod tests {
             }),
         };
         let directions: Vec<Direction> = fields.iter().map(direction).collect();
-        overlap(&directions.iter().zip(["x", "y", "z"]).collect::<Vec<_>>()).is_some()
+        overlap(&directions.iter().zip(["x", "y", "z"]).collect::<Vec<_>>(), back).is_some()
     }
 
     #[test]
@@ -128,7 +145,25 @@ mod tests {
     }
 
     #[test]
-    fn whole_row_move_permits_overlaps() {
+    fn whole_row_move_permits_overlaps_only_in_a_split() {
         assert!(!overlaps(&["/a", "/a", ""]));
+        assert!(overlaps_in(&["/a", "/a", ""], true));
+    }
+
+    #[test]
+    fn split_table_receives_only_fields_that_leave_it() {
+        let direction = |program| Direction {
+            key: None,
+            document: Some(program),
+        };
+        let fields = vec!["/balance".to_owned()];
+        let remainder = direction(MoveProgram::Keep { fields });
+        let overlaps = |field: &str| {
+            let fields = vec![field.to_owned()];
+            let incoming = direction(MoveProgram::Pick { fields });
+            overlap(&[(&remainder, "accounts"), (&incoming, "profiles")], true).is_some()
+        };
+        assert!(overlaps("/email") && overlaps("/balances"));
+        assert!(!overlaps("/balance") && !overlaps("/balance/amount"));
     }
 }

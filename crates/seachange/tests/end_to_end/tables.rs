@@ -306,6 +306,8 @@ async fn overlapping_merge_must_be_accepted() {
     for flags in [&[][..], &["--finalize"], &["--allow-breaking", "equal"]] {
         assert_mentions(&upgrade(flags).err, &["(malformed)", "\"/kind\""]);
     }
+    let rehearsed = upgrade(&["--finalize", "--allow-breaking", "equal", "--rehearse", "10"]);
+    assert_mentions(&rehearsed.err, &["(malformed)", "\"/kind\""]);
     let finalized = upgrade(&["--finalize", "--allow-breaking", "equal"]);
     assert_eq!(finalized.code, 0, "{finalized:?}");
     assert_mentions(&finalized.err, &["warning", "\"/kind\""]);
