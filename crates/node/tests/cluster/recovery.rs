@@ -35,6 +35,15 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     assert!(running.unwrap_err().to_string().contains("in use"));
     // Node b misses a command that the others acknowledge.
     stop(b).await;
+    // The status already lists five voters in the joint configuration, so b may lack the final one.
+    let completed = timeout(&world.environment, WAIT_TIMEOUT, async {
+        while collect(&world, "b").await.voters.len() > 1 {
+            let b = world.start("b", &[1], None).await;
+            world.agree(&[&a, &b]).await;
+            stop(b).await;
+        }
+    });
+    completed.await.expect("the membership change completes");
     assert_eq!(world.add(&[&a, &c, &d, &e], 4).await, "7");
     world.agree(&[&a, &c, &d, &e]).await;
     for member in [a, c, d, e] {
