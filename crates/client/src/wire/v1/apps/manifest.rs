@@ -1,0 +1,417 @@
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// An error that occurred while parsing a manifest.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the manifest cannot be read: {0}")]
+pub struct ManifestError(pub(in crate::wire) String);
+
+/// The declaration of an application version and its commands, queries, tables and streams. It is the content of
+/// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
+/// ignored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Manifest {
+    /// The application's name.
+    pub application: String,
+    /// The version number, starting at 1.
+    pub version: u32,
+    /// A one-line, human-readable description.
+    #[serde(default)]
+    pub about: String,
+    /// The path of the module, relative to the manifest. Only the CLI uses this field; servers ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub module: Option<String>,
+    /// The commands that this version accepts.
+    #[serde(default)]
+    pub commands: Vec<CommandSpec>,
+    /// The queries that this version accepts.
+    #[serde(default)]
+    pub queries: Vec<Named>,
+    /// The tables that this version uses.
+    #[serde(default)]
+    pub tables: Vec<TableSpec>,
+    /// The streams that this version writes to. Each name starts with the application's name and a dot.
+    #[serde(default)]
+    pub streams: Vec<StreamSpec>,
+    /// Intended differences from the previous version's results, which a rehearsal tolerates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expected_differences: Vec<DifferenceSpec>,
+    /// Moves of rows or fields from the previous version's tables to this version's tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<MoveSpec>,
+    /// Named JSON values that the application can read through `context.config`.
+    #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
+    #[serde(deserialize_with = "json::field::object")]
+    pub config: serde_json::Map<String, serde_json::Value>,
+}
+
+/// The declaration of an application version and its commands, queries, tables and streams. It is the content of
+/// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
+/// ignored.
+#[cfg(feature = "openapi")]
+#[derive(Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[allow(dead_code)] // Only describes `Manifest` together with the field that `ExtendedPlanRequest` adds.
+struct ManifestSchema {
+    /// The application's name.
+    #[schema(pattern = "^[a-z][a-z0-9_-]{0,63}$")]
+    application: String,
+    /// The version number, starting at 1.
+    #[schema(minimum = 1)]
+    version: u32,
+    /// A one-line, human-readable description.
+    #[serde(default)]
+    about: String,
+    /// The path of the module, relative to the manifest. Only the CLI uses this field; servers ignore it.
+    #[serde(default)]
+    module: Option<String>,
+    /// The commands that this version accepts.
+    #[serde(default)]
+    commands: Vec<CommandSpec>,
+    /// The queries that this version accepts.
+    #[serde(default)]
+    queries: Vec<Named>,
+    /// The tables that this version uses.
+    #[serde(default)]
+    tables: Vec<TableSpec>,
+    /// The streams that this version writes to. Each name starts with the application's name and a dot.
+    #[serde(default)]
+    streams: Vec<StreamSpec>,
+    /// Intended differences from the previous version's results, which a rehearsal tolerates.
+    #[serde(default)]
+    expected_differences: Vec<DifferenceSpec>,
+    /// Moves of rows or fields from the previous version's tables to this version's tables.
+    #[serde(default)]
+    moves: Vec<MoveSpec>,
+    /// Named JSON values that the application can read through `context.config`.
+    #[serde(default)]
+    #[schema(value_type = Object)]
+    config: serde_json::Map<String, serde_json::Value>,
+    /// The names of the endpoints that the version may call. Requires level 3. Responses omit this field; see
+    /// `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default)]
+    endpoints: Vec<String>,
+}
+
+#[cfg(feature = "openapi")]
+crate::wire::v1::schema::shown_as!(Manifest as "Manifest" in ManifestSchema);
+
+/// A move of rows or fields from a table of the previous version (the source) to a table of this version (the target).
+///
+/// Programs are written in jq. The input is an object with the row's `key` and `document`. Programs that produce a
+/// document also receive `target`, the document currently stored at the destination. Null represents a deleted or
+/// missing row.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct MoveSpec {
+    /// The source table, in the previous version.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub from: String,
+    /// The target table, in this version.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub to: String,
+    /// The first version with the new layout. An upgrade from that version or a later one moves nothing. Defaults to
+    /// this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u32>,
+    /// The fields to move, as JSON pointers with an optional leading slash. If this version still declares the source
+    /// table, that table retains the other fields. Without fields or a program, whole rows are moved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// A program that computes the row's key in the target table. By default, the key is unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// A program that computes the document in the target table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub document: Option<String>,
+    /// A query of the module that computes the document in the target table. An alternative to `document`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query: Option<String>,
+    /// A program for the reverse direction, which computes the row's key in the source table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub back_key: Option<String>,
+    /// A program for the reverse direction, which computes the document in the source table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub back: Option<String>,
+    /// A query of the module that computes the document in the source table. An alternative to `back`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub back_query: Option<String>,
+}
+
+/// A command that a version accepts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CommandSpec {
+    /// The command's name.
+    pub name: String,
+    /// The payload versions that the code accepts.
+    #[serde(default = "first")]
+    pub versions: Vec<u16>,
+    /// Programs that convert other payload versions into the accepted ones, so that clients can still send those
+    /// versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upcasts: Vec<UpcastSpec>,
+    /// JSON Schemas of the payload, for authors of clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<SchemaSpec>,
+}
+
+/// A command that a version accepts.
+#[cfg(feature = "openapi")]
+#[derive(Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[allow(dead_code)] // Only describes `CommandSpec` together with the field that `ExtendedPlanRequest` adds.
+struct CommandSchema {
+    /// The command's name.
+    #[schema(pattern = "^[a-z][a-z0-9_-]{0,63}$")]
+    name: String,
+    /// The payload versions that the code accepts.
+    #[serde(default = "first")]
+    versions: Vec<u16>,
+    /// Programs that convert other payload versions into these.
+    #[serde(default)]
+    upcasts: Vec<UpcastSpec>,
+    /// JSON Schemas of the payload, for authors of clients.
+    #[serde(default)]
+    schemas: Vec<SchemaSpec>,
+    /// Whether only the application's timers and calls can run the command. Requires level 3. Responses omit this field; see
+    /// `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default)]
+    internal: bool,
+}
+
+#[cfg(feature = "openapi")]
+crate::wire::v1::schema::shown_as!(CommandSpec as "CommandSpec" in CommandSchema);
+
+/// The JSON Schema of one version of a command's payload.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct SchemaSpec {
+    /// The payload version.
+    #[serde(default = "one")]
+    pub version: u16,
+    /// The path of a file that contains the schema, relative to the manifest. Only the CLI uses this field; servers
+    /// ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// A JSON Schema.
+    #[serde(default, deserialize_with = "json::field::value")]
+    #[cfg_attr(feature = "openapi", schema(required = true))]
+    pub schema: serde_json::Value,
+}
+
+/// An intended difference from the previous version's results, which a rehearsal tolerates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DifferenceSpec {
+    /// Location: `reply:COMMAND`, `events:STREAM`, `rows:TABLE`, `way-back:TABLE`, `timers:COMMAND`, `expiry:TABLE` or `calls:COMMAND`, optionally
+    /// followed by a JSON pointer to the part that may differ.
+    #[cfg_attr(
+        feature = "openapi",
+        schema(pattern = "^(reply|events|rows|way-back|timers|expiry|calls):[a-z][a-z0-9._-]*(/.*)?$")
+    )]
+    pub at: String,
+    /// A jq predicate that returns `true` if the difference is intended. Its input is an object with `command`, `key`,
+    /// and the two versions' values at the location as `old` and `new`. If omitted, every difference at the location is
+    /// intended.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub when: String,
+}
+
+/// A program that converts a command's payload to a newer version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct UpcastSpec {
+    /// The payload version that clients send.
+    pub from: u16,
+    /// The resulting payload version. It must be an accepted version, or the input of another upcast.
+    pub to: u16,
+    /// The jq program. It receives the payload and must output exactly one document.
+    pub program: String,
+}
+
+/// A table that a version uses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct TableSpec {
+    /// The table's name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub name: String,
+    /// The shape in which the version writes and reads its documents.
+    #[serde(default = "one")]
+    pub shape: u16,
+    /// Other shapes that the version's `migrate` converts from and back to.
+    #[serde(default)]
+    pub converts: Vec<u16>,
+    /// The table's secondary indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexes: Vec<IndexSpec>,
+}
+
+/// A secondary index of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct IndexSpec {
+    /// The index's name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub name: String,
+    /// The indexed document fields, most significant first. Each is a JSON pointer with an optional leading slash.
+    pub fields: Vec<String>,
+    /// Whether the indexed values must be unique across rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unique: bool,
+}
+
+/// The response to `GET /v1/apps/{app}/tables`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TableList {
+    /// The log index that the response reflects.
+    pub index: u64,
+    /// The application's name.
+    pub application: String,
+    /// The active version, which declares these tables.
+    pub version: u32,
+    /// The tables, as declared in the manifest.
+    pub tables: Vec<TableSpec>,
+    /// The secondary indexes, by table name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub indexes: BTreeMap<String, Vec<IndexSpec>>,
+}
+
+/// A stream that a version writes to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct StreamSpec {
+    /// The stream's name.
+    #[cfg_attr(
+        feature = "openapi",
+        schema(pattern = "^[a-z][a-z0-9_-]{0,63}[.][a-z][a-z0-9_-]{0,63}$")
+    )]
+    pub name: String,
+    /// The version of the events that are emitted.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub event_version: u16,
+    /// Programs that convert events to older versions, for consumers that read those versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub downcasts: Vec<DowncastSpec>,
+}
+
+/// A program that converts an event's value to an older version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DowncastSpec {
+    /// The input version: either the emitted version or the output of another downcast.
+    pub from: u16,
+    /// The output version.
+    pub to: u16,
+    /// The jq program. It receives the event's value and must output exactly one document.
+    pub program: String,
+}
+
+/// A query that a version accepts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Named {
+    /// The query's name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub name: String,
+}
+
+fn first() -> Vec<u16> {
+    vec![1]
+}
+
+fn one() -> u16 {
+    1
+}
+
+fn is_one(number: &u16) -> bool {
+    *number == one()
+}
+
+impl Manifest {
+    /// Parses `manifest.toml`. Use [`ExtendedManifest`](crate::wire::v1::ExtendedManifest) if the manifest may mark commands as
+    /// `internal`.
+    ///
+    /// # Errors
+    /// Returns an error with the line number and reason if `text` is not a valid manifest.
+    pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
+        toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn toml_and_json_are_equivalent() {
+        let manifest = Manifest::from_toml(
+            r#"
+            application = "ledger"
+            version = 2
+            about = "Accounts and transfers"
+            module = "ledger.wasm"
+            [[commands]]
+            name = "transfer"
+            [[commands]]
+            name = "open"
+            versions = [2, 3]
+            [[commands.upcasts]]
+            from = 1
+            to = 2
+            program = '.balance //= 0'
+            [[commands.schemas]]
+            version = 2
+            schema = { type = "object" }
+            [[queries]]
+            name = "total"
+            [[tables]]
+            name = "accounts"
+            shape = 2
+            converts = [1]
+            [[streams]]
+            name = "ledger.transfers"
+            [[streams]]
+            name = "ledger.audit"
+            event_version = 2
+            [[streams.downcasts]]
+            from = 2
+            to = 1
+            program = 'del(.fee)'
+            [[expected_differences]]
+            at = "reply:transfer/fee"
+            when = '.new <= 5'
+            [[expected_differences]]
+            at = "rows:accounts/name"
+            [[moves]]
+            from = "books"
+            to = "accounts"
+            fields = ["balance"]
+            "#,
+        )
+        .unwrap();
+        let json = serde_json::to_string(&manifest).unwrap();
+        expect_test::expect![[r#"{"application":"ledger","version":2,"about":"Accounts and transfers","module":"ledger.wasm","commands":[{"name":"transfer","versions":[1]},{"name":"open","versions":[2,3],"upcasts":[{"from":1,"to":2,"program":".balance //= 0"}],"schemas":[{"version":2,"schema":{"type":"object"}}]}],"queries":[{"name":"total"}],"tables":[{"name":"accounts","shape":2,"converts":[1]}],"streams":[{"name":"ledger.transfers"},{"name":"ledger.audit","event_version":2,"downcasts":[{"from":2,"to":1,"program":"del(.fee)"}]}],"expected_differences":[{"at":"reply:transfer/fee","when":".new <= 5"},{"at":"rows:accounts/name"}],"moves":[{"from":"books","to":"accounts","fields":["balance"]}]}"#]]
+        .assert_eq(&json);
+        assert_eq!(serde_json::from_str::<Manifest>(&json).unwrap(), manifest);
+    }
+
+    #[test]
+    fn unknown_field_is_named_in_error() {
+        let error = Manifest::from_toml("application = \"a\"\nversion = 1\ntabels = []").unwrap_err();
+        assert!(error.to_string().contains("tabels"), "{error}");
+    }
+}

@@ -1,0 +1,23 @@
+//! Status, health, members, levels and settings.
+
+mod activity;
+mod health;
+mod level;
+mod setting;
+mod status;
+mod trace;
+mod watch;
+
+pub use activity::{Activity, ActivityCounters, LatencyBucket, MemberActivity};
+pub use health::{
+    ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
+    NodeProblem, Readiness,
+};
+pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
+pub use setting::{SettingChanged, SettingList, SettingRecord, SettingRequest};
+pub use status::{
+    ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
+    MembersCaution, MembersDryRun, MembersRequest, MembersStep, Role, Status, StatusDetails, TimerBacklog,
+};
+pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
+pub use watch::{WatchRecord, Watched};

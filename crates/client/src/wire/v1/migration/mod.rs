@@ -1,0 +1,41 @@
+//! Cluster migrations, imports and takeovers.
+
+mod details;
+mod import;
+mod journal;
+mod lineage;
+mod mapping;
+mod peer;
+mod progress;
+mod record;
+mod request;
+mod takeover;
+mod takeover_dry_run;
+mod topics;
+
+pub use details::{
+    MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts,
+    MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
+};
+pub use import::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
+pub use journal::{JournalChanged, JournalList, JournalRecord};
+pub use lineage::{
+    ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
+    RelatedCluster, ReportedProblem, RevertRecord, RevertRequest, RevertStage,
+};
+pub use mapping::{LookupSpec, MappingSpec, MigrationMove, TableRules};
+pub use peer::{
+    PeerCluster, PeerClusterFinding, PeerClusterHealth, PeerClusterList, PeerClusterState, TakeBackDryRunRequest,
+};
+pub use progress::{CopyProgress, MigrationProgress, MigrationWithdrawn};
+pub use record::{
+    MigrationControlled, MigrationList, MigrationRecord, MigrationRow, MigrationRows, MigrationRowsTaken,
+    MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
+};
+pub use request::{ExtendedMigrationRequest, MigrationRequest};
+pub use takeover::{
+    ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
+    ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
+};
+pub use takeover_dry_run::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};
+pub use topics::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};

@@ -1,0 +1,14 @@
+//! Rows, change feeds, conversions and timers.
+
+mod conversion;
+mod row;
+mod row_change;
+mod timer;
+
+pub use conversion::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
+pub use row::{
+    Consistency, ConsistencyParameter, IndexRowsParameters, InvalidConsistency, RangeDigest, RangeParameters, Row,
+    RowAnswer, Rows, RowsParameters, TimersParameters,
+};
+pub use row_change::{ChangedBy, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
+pub use timer::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
