@@ -4,7 +4,7 @@
 name: seachange
 
 x-node: &node
-  image: ${SEACHANGE_IMAGE:-seachange:0.3.0}
+  image: ${SEACHANGE_IMAGE:-seachange:0.4.0}
   command: [serve]
   restart: unless-stopped
   stop_grace_period: 60s
