@@ -686,6 +686,7 @@ impl Overview for Fake {
                 MemberStatus {
                     node: ME,
                     voter: true,
+                    voter_in_log: true,
                     matched: Some(state.committed),
                     lacks_bytes: None,
                     caught_up_in_ms: None,
@@ -693,6 +694,7 @@ impl Overview for Fake {
                 MemberStatus {
                     node: OTHER,
                     voter: true,
+                    voter_in_log: true,
                     matched: None,
                     lacks_bytes: None,
                     caught_up_in_ms: None,

@@ -24,8 +24,10 @@ pub enum Role {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberStatus {
     pub node: NodeId,
-    /// Whether the member is a voter.
+    /// Whether the member is a voter as of the last completed membership change.
     pub voter: bool,
+    /// Whether the member is a voter in the log's latest configuration, which may be joint or uncommitted.
+    pub voter_in_log: bool,
     /// The last index that is known to be in the member's log. Only the leader knows it.
     pub matched: Option<Index>,
     /// The approximate number of log bytes that the member lacks. Only the leader knows it.

@@ -358,6 +358,23 @@ impl Group {
         voters.is_some_and(|voters| voters.contains(&self.node().0))
     }
 
+    /// Returns the voters of the last completed membership change, whose final configuration is committed. Until then,
+    /// an election can still require a majority of the previous voters.
+    pub fn established_voters(&self) -> BTreeSet<NodeId> {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        // A joint configuration lists the old voters first.
+        let latest = metrics.membership_config.membership().get_joint_config().first();
+        let previous = metrics
+            .committed_membership_config
+            .membership()
+            .get_joint_config()
+            .first();
+        let is_committed = metrics.local_committed >= *metrics.membership_config.log_id();
+        let voters = previous.filter(|_| !is_committed).or(latest);
+        voters.into_iter().flatten().copied().map(NodeId).collect()
+    }
+
     /// Subscribes to changes of the role, the leader and the membership.
     pub fn watch(&self) -> Watch {
         let mut metrics = self.raft.server_metrics();

@@ -16,14 +16,15 @@ use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
     ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Disks, Entry, EventPage, FaultTolerance,
-    Feature, Forwarding, Index, JoinNode, Level, MemberStatus, MemberUpdate, NodeId, Offset, Overview, PackedRequests,
-    Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request,
-    RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term,
-    TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
+    Feature, Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId, Offset, Overview, PackedRequests, Pending,
+    PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request, RequestWithCaller,
+    Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply,
+    TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
 
+use super::member_status;
 use super::{problems, readiness};
 use crate::backup::pause::{self, PAUSED};
 use crate::backup::upload::BackupProgress;
@@ -648,16 +649,6 @@ impl Overview for Handle {
     fn status(&self) -> Status {
         let view = self.group.view();
         let summary = self.applied_state.summary();
-        let members = view.members.iter().map(|member| {
-            let lacks = (view.role == Role::Leader).then(|| self.followers.lag(member, &self.log));
-            MemberStatus {
-                node: member.node,
-                voter: member.voter,
-                matched: member.matched,
-                lacks_bytes: lacks.map(|(bytes, _)| bytes),
-                caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
-            }
-        });
         let problems = problems::of(self, &summary);
         Status {
             node: self.node,
@@ -672,7 +663,7 @@ impl Overview for Handle {
             refuses: self.disk_space.shortage(),
             clock_off_ms: self.metrics.clock_skew_ms.get(),
             level: summary.catalog.cluster.level,
-            members: members.collect(),
+            members: member_status::of(self, &view),
             problems,
             parked: summary.parked,
             log_ahead_ms: self.metrics.log_ahead_ms.get(),

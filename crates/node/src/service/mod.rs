@@ -3,6 +3,7 @@
 
 mod calls;
 pub(crate) mod handle;
+mod member_status;
 pub(crate) mod metrics_page;
 pub(crate) mod peer_calls;
 pub(crate) mod peer_server;

@@ -30,7 +30,7 @@ impl Run {
 fn holds(event: Event, catalog: &Catalog, status: &Status) -> bool {
     let serving = &catalog.cluster.service.serving;
     let voters = || -> BTreeSet<NodeId> {
-        let voters = status.members.iter().filter(|member| member.voter);
+        let voters = status.members.iter().filter(|member| member.voter_in_log);
         voters.map(|member| member.node).collect()
     };
     let members = catalog.members_change();
