@@ -25,7 +25,7 @@ fn main() -> ExitCode {
             return Exit::Failed.into();
         }
     };
-    let result = runtime.block_on(async { arguments.run(environment::real::environment()).await });
+    let result = arguments.run_on(&runtime);
     // Workers may be blocked in a read that never returns, for example on standard input, so the shutdown does not wait
     // for them.
     runtime.shutdown_background();

@@ -202,6 +202,19 @@ pub enum Command {
 }
 
 impl Arguments {
+    /// Runs the selected subcommand on `runtime`, in the real environment.
+    ///
+    /// An async function is compiled in the crate that polls it. If the binary polled [`Arguments::run`], it would
+    /// compile every subcommand, and repeat the generic code that this library already has.
+    ///
+    /// # Errors
+    /// See [`Arguments::run`].
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn run_on(self, runtime: &tokio::runtime::Runtime) -> anyhow::Result<()> {
+        runtime.block_on(async { self.run(environment::real::environment()).await })
+    }
+
     /// Runs the selected subcommand.
     ///
     /// # Errors
