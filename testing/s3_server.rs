@@ -2,13 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The reason to pass to `skip` if [`S3Server::start`] returns `None`.
-pub const MISSING: &str = "weed was not found. The conda-forge package seaweedfs has it.";
+use environment::real::ReservedPort;
 
 const BUCKET: &str = "backups";
 const ACCESS_KEY: &str = "test-access-key";
@@ -22,24 +21,16 @@ pub struct S3Server {
     directory: PathBuf,
     /// The HTTP and gRPC ports of each of [`SERVICES`].
     ports: Vec<[u16; 2]>,
+    _reserved: Vec<[ReservedPort; 2]>,
 }
 
 impl S3Server {
-    /// Starts a server that keeps its files in `directory`. Returns `None` if `weed` is not on the `PATH`.
-    pub fn start(directory: &Path) -> Option<S3Server> {
-        // Another process can take a port between its selection and the server's start.
-        for attempt in 0..3 {
-            let mut server = match S3Server::spawn(&directory.join(format!("s3-{attempt}"))) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-                spawned => spawned.expect("cannot start weed"),
-            };
-            if server.wait_until_listening() {
-                server.create_bucket();
-                return Some(server);
-            }
-            eprintln!("weed exited:\n{}", server.log());
-        }
-        panic!("weed exited three times during startup");
+    /// Starts a server that keeps its files in `directory`.
+    pub fn start(directory: &Path) -> S3Server {
+        let mut server = S3Server::spawn(&directory.join("s3")).expect("cannot start weed");
+        assert!(server.wait_until_listening(), "weed exited:\n{}", server.log());
+        server.create_bucket();
+        server
     }
 
     /// Returns the URL of `prefix` in the bucket.
@@ -64,7 +55,6 @@ impl S3Server {
         response.matches("\"FullPath\"").count()
     }
 
-    #[allow(clippy::disallowed_methods)] // The server is a real process, which needs real ports.
     fn spawn(directory: &Path) -> io::Result<S3Server> {
         fs::create_dir_all(directory)?;
         let credentials = format!("AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n");
@@ -88,18 +78,17 @@ impl S3Server {
             "-s3.localSocket=s3.sock",
             "-s3.port.iceberg=0",
         ]);
-        let (mut listeners, mut ports) = (Vec::new(), Vec::new());
+        let (mut reserved, mut ports) = (Vec::new(), Vec::new());
         for service in SERVICES {
-            let pair = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-            let (http, grpc) = (pair[0].local_addr()?.port(), pair[1].local_addr()?.port());
+            let pair = [ReservedPort::new()?, ReservedPort::new()?];
+            let (http, grpc) = (pair[0].address().port(), pair[1].address().port());
             command.args([
                 format!("-{service}.port={http}"),
                 format!("-{service}.port.grpc={grpc}"),
             ]);
-            listeners.push(pair);
+            reserved.push(pair);
             ports.push([http, grpc]);
         }
-        drop(listeners);
         let log = File::create(directory.join("log"))?;
         Ok(S3Server {
             process: command
@@ -109,10 +98,11 @@ impl S3Server {
                 .spawn()?,
             directory: directory.to_owned(),
             ports,
+            _reserved: reserved,
         })
     }
 
-    /// Returns `false` if the server exits first. Its log is polled, because the port may belong to another process.
+    /// Returns `false` if the server exits first.
     #[allow(clippy::disallowed_methods)] // The server is a real process, which runs in real time.
     fn wait_until_listening(&mut self) -> bool {
         let start = Instant::now();

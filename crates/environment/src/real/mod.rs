@@ -5,6 +5,7 @@
 
 mod disk;
 mod network;
+mod reserved_port;
 mod system;
 mod threads;
 
@@ -18,6 +19,8 @@ use threads::Threads;
 
 pub use disk::{RealDisk, write_privately};
 pub use network::RealNetwork;
+#[doc(hidden)]
+pub use reserved_port::ReservedPort;
 pub use system::{RealSystem, raise_files_max};
 
 /// Returns the production environment. Must be called within a tokio runtime, on which its tasks are then spawned.

@@ -3,8 +3,6 @@
 mod conformance;
 mod directory;
 mod encryption;
-#[path = "../../../../testing/prerequisites.rs"]
-mod prerequisites;
 mod s3;
 #[path = "../../../../testing/s3_server.rs"]
 mod s3_server;

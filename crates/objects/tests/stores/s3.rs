@@ -7,8 +7,7 @@ use std::sync::Arc;
 use environment::objects::{ObjectError, ObjectStore};
 use objects::Access;
 
-use crate::prerequisites::skip;
-use crate::s3_server::{MISSING, S3Server};
+use crate::s3_server::S3Server;
 use crate::{conformance, pattern, read};
 
 const PART: usize = 8 << 20;
@@ -28,11 +27,10 @@ fn assert_unavailable<T: std::fmt::Debug>(result: Result<T, ObjectError>, cause:
 }
 
 #[tokio::test]
+#[ignore = "requires weed"]
 async fn s3_conforms() {
     let temporary = tempfile::tempdir().unwrap();
-    let Some(server) = S3Server::start(temporary.path()) else {
-        return skip("S3 conformance", MISSING).unwrap();
-    };
+    let server = S3Server::start(temporary.path());
     let (credentials, keys) = (server.credentials_file(), temporary.path().join("keys"));
     fs::write(&keys, objects::generate_key()).unwrap();
 

@@ -1,7 +1,7 @@
 //! Admission of nodes, revocation of certificates, and the permission to take backups.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use client::{Client, Options};
@@ -14,40 +14,37 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
 use crate::binary::{CommandLine, assert_mentions, cluster, log_line, program};
-use crate::served::json_of;
+use crate::served::{NodeProcess, json_of, serve};
 use crate::signed::{AuthenticatedCli, Certificates};
+use crate::wait::wait_until;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A node that tries to join as a learner, with an empty data directory. It is killed on drop.
 struct Joiner {
-    process: Child,
+    node: NodeProcess,
     _data: tempfile::TempDir,
 }
 
 impl Joiner {
     fn start(certificates: &Certificates, cluster: &LocalCluster, name: &str, certificate: &str) -> Joiner {
         let data = tempfile::tempdir().unwrap();
-        let mut command = Command::new(program());
+        let mut command = serve(program(), &data.path().join("data"), &["--learner", "--name", name]);
         command
-            .args(["serve", "--until-stdin-ends", "--learner", "--name", name])
-            .args(["--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"])
             .args(["--join", cluster.nodes()[0].peer()])
             .args(["--ca", &certificates.text("ca.crt")])
-            .args(["--certificate", &certificates.text(certificate), "--data"])
-            .arg(data.path().join("data"))
-            .stdin(Stdio::piped())
+            .args(["--certificate", &certificates.text(certificate)])
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
         Joiner {
-            process: command.spawn().unwrap(),
+            node: NodeProcess::spawn(&mut command),
             _data: data,
         }
     }
 
     /// Reads the node's log until it reports `reason`. Fails if the node joins instead.
     fn is_refused(&mut self, reason: &str) {
-        for line in BufReader::new(self.process.stderr.as_mut().unwrap()).lines() {
+        for line in BufReader::new(self.node.process.stderr.as_mut().unwrap()).lines() {
             let line = line.unwrap();
             assert!(!line.contains("joined a cluster"), "{line}");
             if line.contains(reason) {
@@ -58,25 +55,9 @@ impl Joiner {
     }
 }
 
-impl Drop for Joiner {
-    fn drop(&mut self) {
-        self.process.kill().ok();
-        self.process.wait().ok();
-    }
-}
-
-async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let environment = environment::real::environment();
-    let deadline = environment.clock.now() + DEADLINE;
-    while !holds().await {
-        assert!(environment.clock.now() < deadline, "timed out: {what}");
-        environment.sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// Waits until the nodes with these ids, and no others, have reported their certificates.
 async fn wait_for_certificates(admin: &AuthenticatedCli, nodes: &[u64]) {
-    eventually("the members report their certificates", async || {
+    wait_until(&environment::real::environment(), async || {
         let info = admin.json(&["admission", "show"]);
         let members = info["members"].as_array().unwrap().iter();
         members.map(|member| &member["node"]).eq(nodes)
@@ -138,7 +119,7 @@ async fn removed_node_cannot_return() {
     let mut connection = open(&machine, peer, &hello).await.expect("a welcome");
     admin.ok(&["tls", "revoke", "--member", "d"]);
     let is_rejected = async || open(&machine, peer, &hello).await.is_none();
-    eventually("the peer port rejects the certificate", is_rejected).await;
+    wait_until(&environment::real::environment(), is_rejected).await;
     // One byte is an incomplete frame, for whose remainder the node would otherwise wait.
     while !exchange(&mut connection, &[0]).await.is_empty() {}
     admin.ok(&["admission", "open"]);
@@ -172,7 +153,7 @@ async fn revocation_ends_client_connections() {
 
     let revoked = admin.json(&["tls", "revoke", &file, "--reason", "stolen"]);
     let is_rejected = async || open(&environment, node.http(), head).await.is_none();
-    eventually("new connections are rejected", is_rejected).await;
+    wait_until(&environment::real::environment(), is_rejected).await;
     assert!(open(&environment, kafka, &find).await.is_none());
     assert!(exchange(&mut over_http, head).await.starts_with(b"HTTP/1.1 401"));
     assert!(exchange(&mut over_kafka, &find).await.is_empty());
@@ -182,7 +163,7 @@ async fn revocation_ends_client_connections() {
     let fingerprint = revoked["fingerprint"].as_str().unwrap();
     assert_mentions(&admin.ok(&["tls", "revoked"]), &["ada", fingerprint, "stolen"]);
     admin.ok(&["tls", "reinstate", fingerprint]);
-    eventually("the certificate works again", async || {
+    wait_until(&environment::real::environment(), async || {
         ada.run(&["access", "show"]).code == 0
     })
     .await;

@@ -1,26 +1,16 @@
 //! Backing up a running cluster, and restoring a new cluster from the backup.
 
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use environment::Environment;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, program, run};
 use crate::served::{NodeProcess, json_of};
+use crate::wait::until;
 
 /// Returns the part of a digest that covers the rows.
 fn rows_of(digest: &Value) -> String {
     digest.as_str().unwrap().split('-').next().unwrap().to_owned()
-}
-
-pub async fn until(environment: &Environment, what: &str, mut met: impl FnMut() -> bool) {
-    let waited = environment::timeout(environment, Duration::from_secs(60), async {
-        while !met() {
-            environment.sleep(Duration::from_millis(50)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting for: {what}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,18 +1,11 @@
 //! Ports and data directories that a node must not use.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use seachange::demo::local_cluster::LocalCluster;
 
-use crate::binary::{CommandLine, CommandOutput, assert_mentions, cluster, program, run};
-
-fn serve(data: &Path, more: &[&str]) -> CommandOutput {
-    run(Command::new(program())
-        .args(["serve", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--data"])
-        .arg(data)
-        .args(more))
-}
+use crate::binary::{CommandLine, assert_mentions, cluster};
+use crate::served::failed_start;
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
@@ -54,13 +47,7 @@ async fn port_in_use_is_reported() {
         (["--http", http, "--peer", "127.0.0.1:0"], http, "--http"),
         (["--http", "127.0.0.1:0", "--peer", peer], peer, "--peer"),
     ] {
-        let mut serve = Command::new(program());
-        serve
-            .arg("serve")
-            .args(arguments)
-            .arg("--data")
-            .arg(directory.path().join("data"));
-        let provided = run(&mut serve);
+        let provided = failed_start(directory.path().join("data"), &arguments);
         assert_eq!(provided.code, 1, "{provided:?}");
         assert!(
             provided.err.contains(address) && provided.err.contains(flag),
@@ -74,7 +61,7 @@ async fn port_in_use_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_in_use_is_rejected() {
     let cluster = with_files().await;
-    let provided = serve(&cluster.nodes()[0].data(), &[]);
+    let provided = failed_start(&cluster.nodes()[0].data(), &[]);
     assert_eq!(provided.code, 1, "{provided:?}");
     let in_use = node::StartError::InUse(cluster.nodes()[0].data());
     assert_mentions(&provided.err, &[&in_use.to_string()]);
@@ -114,7 +101,7 @@ async fn newer_file_format_is_rejected_without_changes() {
             }
         }
         std::fs::write(&path, &bytes).unwrap();
-        let provided = serve(&copied, &[]);
+        let provided = failed_start(&copied, &[]);
         assert_eq!(provided.code, 1, "{file:?}: {provided:?}");
         assert_mentions(&provided.err, &[&path.display().to_string(), what, "format 9"]);
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "{file:?} was changed");
@@ -145,7 +132,7 @@ async fn foreign_data_directory_is_rejected() {
     // Start a copy of the whole directory, and tell it to join the other, running cluster.
     let mine = directory.path().join("mine");
     copy(&one.nodes()[0].data(), &mine);
-    let provided = serve(&mine, &["--join", other.nodes()[0].peer()]);
+    let provided = failed_start(&mine, &["--join", other.nodes()[0].peer()]);
     assert_eq!(provided.code, 1, "{provided:?}");
     assert!(
         provided.err.contains("--join") && provided.err.contains("(--data)"),
@@ -164,7 +151,7 @@ async fn foreign_data_directory_is_rejected() {
         } else {
             std::fs::copy(from, mixed.join(part)).unwrap();
         }
-        let provided = serve(&mixed, &[]);
+        let provided = failed_start(&mixed, &[]);
         assert_eq!(provided.code, 1, "{part}: {provided:?}");
         assert!(
             provided.err.contains(&format!("of cluster {one_id}"))

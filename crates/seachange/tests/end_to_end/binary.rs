@@ -2,18 +2,24 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Once;
-use std::time::Duration;
 
 use client::wire::{ChangeRecord, DryRun, Verdict};
 use environment::Environment;
 use seachange::demo::local_cluster::{LocalCluster, LocalNode};
 use serde_json::Value;
 
+use crate::served::SMALL_SEGMENTS;
+use crate::wait::poll;
+
 /// Returns the path of the binary under test.
 pub fn program() -> &'static Path {
     // Nodes compile the built-in modules while a request waits. A dozen nodes doing so at once would miss its deadline.
     static CODE_CACHE_FILLED: Once = Once::new();
     CODE_CACHE_FILLED.call_once(|| {
+        // `cargo xtask test` starts a process for each test, and fills the cache before the first.
+        if std::env::var_os("TEST_CODE_CACHE_FILLED").is_some() {
+            return;
+        }
         for name in [
             "documents/documents",
             "documents/level-2/documents",
@@ -37,9 +43,9 @@ pub async fn cluster(nodes: usize) -> (LocalCluster, Environment) {
     (start_cluster(program(), nodes, &[], &environment).await, environment)
 }
 
-/// Starts a cluster with the smallest log segments. A node writes a whole segment in advance and reads it at every start.
+/// Starts a cluster with the smallest log segments.
 pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environment: &Environment) -> LocalCluster {
-    let flags = [flags, &["--log-segment-bytes", "8388608"]].concat();
+    let flags = [flags, &SMALL_SEGMENTS].concat();
     let started = LocalCluster::start_with(program, nodes, &flags, environment.clone());
     started.await.unwrap()
 }
@@ -47,18 +53,15 @@ pub async fn start_cluster(program: &Path, nodes: usize, flags: &[&str], environ
 /// Waits for a line of a node's log that contains all of `values`, and returns it. A node writes its log asynchronously,
 /// so a line can appear after the response to the request that caused it.
 pub async fn log_line(node: &LocalNode, values: &[&str]) -> String {
-    let environment = environment::real::environment();
-    let deadline = environment.clock.now() + Duration::from_secs(60);
-    loop {
+    poll(&environment::real::environment(), async || {
         // The log may escape the quotation marks in a message.
         let log = std::fs::read_to_string(node.log_path()).unwrap().replace('\\', "");
         let mut complete = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-        if let Some(line) = complete.find(|line| values.iter().all(|value| line.contains(value))) {
-            return line.trim_end().to_owned();
-        }
-        assert!(environment.clock.now() < deadline, "no line has {values:?}: {log}");
-        environment.sleep(Duration::from_millis(20)).await;
-    }
+        let line = complete.find(|line| values.iter().all(|value| line.contains(value)));
+        line.map(|line| line.trim_end().to_owned())
+            .ok_or_else(|| format!("no line has {values:?}: {log}"))
+    })
+    .await
 }
 
 /// Runs CLI commands against a cluster.

@@ -11,10 +11,10 @@ use seachange::demo::local_cluster::LocalCluster;
 use seachange::demo::receiver::{self, Request, response};
 use serde_json::{Value, json};
 
-use crate::backup::until;
 use crate::binary::{CommandLine, app, assert_check, assert_mentions, program, start_cluster};
 use crate::served::{NodeProcess, json_of};
 use crate::signed::Certificates;
+use crate::wait::until;
 
 const SECRET: &str = "hunter2";
 

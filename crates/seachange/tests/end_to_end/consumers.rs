@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, cluster, program, run};
+use crate::wait::until;
 
 const STREAM: &str = "ledger.transfers";
 
@@ -119,9 +120,7 @@ async fn consumer_can_be_moved_and_interrupted() {
         .collect();
     assert_eq!(printed, [0, 1, 2, 3]);
     // It commits periodically while it runs, and commits the last events when it is interrupted.
-    while offset_and_lag(&line) != (4, 0) {
-        environment.sleep(std::time::Duration::from_millis(50)).await;
-    }
+    until(&environment, "the commit", || offset_and_lag(&line) == (4, 0)).await;
     transfers(&line, 1);
     assert_eq!(offsets(&lines.next().unwrap().unwrap()), [4]);
     let interrupt = format!("kill -INT {}", following.id());

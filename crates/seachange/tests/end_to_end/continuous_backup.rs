@@ -8,12 +8,11 @@ use environment::{Environment, real};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::backup::until;
 use crate::binary::{CommandLine, assert_mentions, program, run, start_cluster};
-use crate::prerequisites::skip;
-use crate::s3_server::{self, S3Server};
-use crate::served::{NodeProcess, json_of};
+use crate::s3_server::S3Server;
+use crate::served::{NodeProcess, failed_start, json_of};
 use crate::timers::Alarm;
+use crate::wait::until;
 
 /// A scratch directory, and the flags that select and open a backup.
 struct Backup {
@@ -101,12 +100,11 @@ fn balance(line: &CommandLine) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires weed"]
 async fn destroyed_cluster_is_restored_from_s3_to_a_time() {
     let mut backup = Backup::in_directory();
     let server_directory = tempfile::tempdir().unwrap();
-    let Some(server) = S3Server::start(server_directory.path()) else {
-        return skip("the backup to S3", s3_server::MISSING).unwrap();
-    };
+    let server = S3Server::start(server_directory.path());
     let (key, credentials) = (backup.path("key"), server.credentials_file().display().to_string());
     assert_eq!(
         run(Command::new(program()).args(["backup", "key", "--out", &key])).code,
@@ -285,17 +283,7 @@ async fn other_histories_are_never_mixed_in() {
     until(&backup.environment, "the conflict", has_conflict).await;
     assert_eq!(backup.objects("log"), pages);
 
-    let mut command = Command::new(program());
-    command.args([
-        "serve",
-        "--http",
-        "127.0.0.1:0",
-        "--peer",
-        "127.0.0.1:0",
-        "--data",
-        &backup.path("empty"),
-    ]);
-    let refused = run(command.args(backup.flags()));
+    let refused = failed_start(backup.path("empty"), &backup.flags());
     assert_eq!(refused.code, 1, "{refused:?}");
     assert_mentions(&refused.err, &["--backup-allow-other-clusters"]);
     let flags = [&backup.flags()[..], &["--backup-allow-other-clusters"]].concat();

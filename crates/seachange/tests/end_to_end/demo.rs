@@ -3,13 +3,13 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use client::HttpRequest;
 use seachange::cli::connection::{admin_at, metrics_of};
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, program, run};
+use crate::wait::wait_until;
 
 #[test]
 fn demo_loses_and_duplicates_nothing() {
@@ -129,15 +129,12 @@ async fn console_demo_survives_a_visitor() {
         r#"seachange_consumer_lag_events{kind="stream",stream="ledger.transfers",consumer="statements"}"#,
         r#"seachange_consumer_lag_events{kind="topic",stream="orders",consumer="shipping"}"#,
     ];
-    let reported = async {
-        let node = nodes.split(',').next().unwrap();
-        let has_all = |page: String| series.iter().all(|series| page.contains(series));
-        while !metrics_of(node, &environment).await.is_some_and(has_all) {
-            environment.sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let reported = environment::timeout(&environment, Duration::from_secs(60), reported).await;
-    assert!(reported.is_ok(), "the consumers have no lag metric");
+    let node = nodes.split(',').next().unwrap();
+    let has_all = |page: String| series.iter().all(|series| page.contains(series));
+    wait_until(&environment, async || {
+        metrics_of(node, &environment).await.is_some_and(has_all)
+    })
+    .await;
 
     run(Command::new("sh").args(["-c", &format!("kill -INT {}", demo.0.id())]));
     let report: Vec<String> = lines.collect();

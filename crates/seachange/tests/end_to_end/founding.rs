@@ -1,18 +1,19 @@
 //! Nodes with identical configuration: founding, waiting, rejoining, and reusing a removed member's directory.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::process::{ExitStatus, Stdio};
 
 use client::HttpRequest;
 use client::wire::Health;
+use environment::real::ReservedPort;
 use environment::{Environment, real};
-use futures::FutureExt;
 use seachange::cli::connection::{admin_at, health_of, status_of};
 
-use crate::binary::{CommandLine, program, run};
+use crate::binary::{CommandLine, program};
 use crate::releases::{V0_1_0, V0_2_0};
+use crate::served::{NodeProcess, serve};
 use crate::signed::Certificates;
+use crate::wait::poll;
 
 /// A node whose addresses are known before it starts. Its process is killed on drop.
 struct Node {
@@ -20,36 +21,21 @@ struct Node {
     http: String,
     peer: String,
     directory: tempfile::TempDir,
-    process: Option<Child>,
-}
-
-/// Returns free addresses. They are on a random loopback host, where no other test takes a port while it is unused.
-fn free_addresses() -> [String; 2] {
-    let [b, c, d] = [(); 3].map(|()| 1 + rand::random::<u8>() % 254);
-    let host = if cfg!(target_os = "linux") {
-        format!("127.{b}.{c}.{d}:0")
-    } else {
-        "127.0.0.1:0".to_owned()
-    };
-    free_ports(&host)
-}
-
-fn free_ports<const COUNT: usize>(host: &str) -> [String; COUNT] {
-    let network = real::environment().network;
-    // Binding an IP address completes at once.
-    let listeners = [(); COUNT].map(|()| network.bind(host).now_or_never().unwrap().unwrap());
-    listeners.map(|listener| listener.local_addr().to_string())
+    process: Option<NodeProcess>,
+    _ports: [ReservedPort; 2],
 }
 
 impl Node {
     fn new(name: &'static str) -> Node {
-        let [http, peer] = free_addresses();
+        let ports = [(); 2].map(|()| ReservedPort::new().unwrap());
+        let [http, peer] = ports.each_ref().map(|port| port.address().to_string());
         Node {
             name,
             http,
             peer,
             directory: tempfile::tempdir().unwrap(),
             process: None,
+            _ports: ports,
         }
     }
 
@@ -58,20 +44,19 @@ impl Node {
     }
 
     fn start(&mut self, binary: &Path, flags: &[&str]) {
-        let mut command = Command::new(binary);
-        command.args(["serve", "--name", self.name, "--http", &self.http, "--peer", &self.peer]);
-        command
-            .args(["--log-segment-bytes", "8388608", "--data"])
-            .arg(self.data());
+        let mut command = serve(
+            binary,
+            &self.data(),
+            &["--name", self.name, "--http", &self.http, "--peer", &self.peer],
+        );
         let log = std::fs::File::create(self.directory.path().join("log")).unwrap();
-        self.process = Some(command.args(flags).stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        self.process = Some(NodeProcess::spawn(
+            command.args(flags).stdout(Stdio::null()).stderr(log),
+        ));
     }
 
     fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().ok();
-            process.wait().ok();
-        }
+        self.process = None;
     }
 
     fn wipe(&mut self) {
@@ -80,18 +65,9 @@ impl Node {
     }
 
     /// Polls until `check` returns a value. Fails with the node's log after a minute.
-    async fn until<T>(&self, check: impl AsyncFnMut() -> Option<T>) -> T {
-        let (environment, mut check) = (real::environment(), check);
-        let polling = async {
-            loop {
-                match check().await {
-                    Some(value) => return value,
-                    None => environment.sleep(Duration::from_millis(50)).await,
-                }
-            }
-        };
-        let polled = environment::timeout(&environment, Duration::from_secs(60), polling).await;
-        polled.unwrap_or_else(|_| panic!("{:?}", std::fs::read_to_string(self.directory.path().join("log"))))
+    async fn until<T>(&self, mut check: impl AsyncFnMut() -> Option<T>) -> T {
+        let log = || std::fs::read_to_string(self.directory.path().join("log")).unwrap();
+        poll(&real::environment(), async || check().await.ok_or_else(log)).await
     }
 
     async fn until_health(&self, environment: &Environment, is_expected: impl Fn(&Health) -> bool) {
@@ -110,10 +86,7 @@ impl Node {
     }
 
     async fn until_exit(&mut self) -> ExitStatus {
-        let mut process = self.process.take().unwrap();
-        let status = self.until(async || process.try_wait().unwrap()).await;
-        process.wait().unwrap();
-        status
+        self.process.take().unwrap().until_exit().await
     }
 
     /// Waits until the members are exactly the voters with these ids.
@@ -171,8 +144,6 @@ async fn waiting_node_is_alive_over_tls_and_stops() {
     let certificates = Certificates::new();
     let environment = certificates.environment(None);
     let (mut node, absent) = (Node::new("a"), Node::new("b"));
-    // The certificate names this host.
-    [node.http] = free_ports("127.0.0.1:0");
     let tls = certificates.flags();
     let flags: Vec<&str> = tls.iter().map(String::as_str).chain(["--join", &absent.peer]).collect();
     node.start(program(), &flags);
@@ -182,9 +153,7 @@ async fn waiting_node_is_alive_over_tls_and_stops() {
         let response = admin.http().send_to(&node.http, &HttpRequest::get(path)).await;
         assert_eq!(response.unwrap().status, status, "{path}");
     }
-    let pid = node.process.as_ref().unwrap().id().to_string();
-    assert_eq!(run(Command::new("kill").args(["-TERM", &pid])).code, 0);
-    assert!(node.until_exit().await.success());
+    assert!(node.process.take().unwrap().terminate().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -380,11 +380,7 @@ impl Fixture {
     }
 
     async fn wait_until(&self, is_done: impl AsyncFn() -> bool) {
-        let deadline = self.client.clock.now() + TIMEOUT;
-        while !is_done().await {
-            assert!(self.client.clock.now() < deadline, "timed out");
-            self.client.sleep(Duration::from_millis(20)).await;
-        }
+        crate::wait::wait_until(&self.client, is_done).await;
     }
 
     fn terminate(&self) {

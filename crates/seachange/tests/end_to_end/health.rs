@@ -1,7 +1,6 @@
 //! `GET /v1/health`, and the commands that render it.
 
 use std::process::Command;
-use std::time::Duration;
 
 use client::health::{SAMPLE_SECONDS_MAX, response_time_max};
 use client::wire::{Code, HealthCode, HealthReport};
@@ -12,6 +11,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use crate::binary::{CommandLine, cluster, program, run, start_cluster};
 use crate::releases::{V0_1_0, V0_2_0};
 use crate::served::json_of;
+use crate::wait::poll;
 
 fn admin(cluster: &LocalCluster, node: usize, environment: &Environment) -> Admin {
     Admin::new(environment.clone(), Options::new([cluster.nodes()[node].http()])).unwrap()
@@ -20,8 +20,7 @@ fn admin(cluster: &LocalCluster, node: usize, environment: &Environment) -> Admi
 /// Polls until the findings that concern the cluster's health have these codes and node names.
 async fn await_findings(admin: &Admin, expected: &[(HealthCode, Option<&str>)]) -> HealthReport {
     let environment = real::environment();
-    let deadline = environment.clock.now() + Duration::from_secs(60);
-    loop {
+    poll(environment, async || {
         let report = admin.health().await.unwrap();
         let problems = report
             .findings
@@ -30,24 +29,20 @@ async fn await_findings(admin: &Admin, expected: &[(HealthCode, Option<&str>)]) 
         let problems: Vec<_> = problems.map(|it| (it.code, it.name.as_deref())).collect();
         if problems == expected {
             assert_eq!(report.ok, expected.is_empty());
-            return report;
+            return Ok(report);
         }
-        assert!(environment.clock.now() < deadline, "{:#?}", report.findings);
-        environment.sleep(Duration::from_millis(50)).await;
-    }
+        Err(format!("{:#?}", report.findings))
+    })
+    .await
 }
 
 /// Polls until `status --check` passes.
 async fn await_healthy_status(line: &CommandLine, environment: &Environment) {
-    let deadline = environment.clock.now() + Duration::from_secs(60);
-    loop {
+    poll(environment, async || {
         let status = line.run(&["status", "--check"]);
-        if status.code == 0 {
-            return;
-        }
-        assert!(environment.clock.now() < deadline, "{status:?}");
-        environment.sleep(Duration::from_millis(50)).await;
-    }
+        (status.code == 0).then_some(()).ok_or_else(|| format!("{status:?}"))
+    })
+    .await;
 }
 
 /// Checks that `status` and `doctor` blame exactly the last of three nodes, which is down.

@@ -6,9 +6,9 @@ use std::path::Path;
 use client::{Client, Options};
 use serde_json::json;
 
-use crate::backup::until;
 use crate::binary::{CommandLine, cluster};
 use crate::served::{NodeProcess, json_of};
+use crate::wait::until;
 
 async fn sessions(address: &str) -> BTreeSet<u64> {
     let options = Options::new([address.to_owned()]);

@@ -8,6 +8,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, program};
+use crate::wait::wait_until;
 
 /// Number of times that the file of 2,000 flights is sent.
 const ROUNDS: usize = 60;
@@ -38,15 +39,10 @@ async fn repeated_kills_lose_and_duplicate_nothing() {
         // Wait until the entries that the node lacks have been purged. The log is purged in steps of 64 entries.
         let before = committed(&cluster).await;
         cluster.kill(number).unwrap();
-        let others = environment::timeout(&environment, Duration::from_secs(60), async {
-            while sender.try_wait().unwrap().is_none() && committed(&cluster).await < before + 100 {
-                environment.sleep(Duration::from_millis(20)).await;
-            }
-        });
-        assert!(
-            others.await.is_ok(),
-            "the other nodes made no progress without node {number}"
-        );
+        wait_until(&environment, async || {
+            sender.try_wait().unwrap().is_some() || committed(&cluster).await >= before + 100
+        })
+        .await;
         cluster.restart(number).await.unwrap();
     }
     let sent = sender.wait_with_output().unwrap();

@@ -61,3 +61,4 @@ mod timers;
 mod tls_changes;
 mod typescript;
 mod unread_output;
+mod wait;

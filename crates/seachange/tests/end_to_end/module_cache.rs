@@ -3,15 +3,15 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use environment::{Environment, timeout};
+use environment::Environment;
 use node::MODULE_CACHE_DIRECTORY;
 use seachange::cli::connection::metrics_of;
 use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, cluster, log_line};
 use crate::served::NodeProcess;
+use crate::wait::until_some;
 
 /// Waits until a node has looked up a module, and returns the results of its lookups.
 async fn lookups(address: &str, environment: &Environment) -> Vec<String> {
@@ -20,17 +20,12 @@ async fn lookups(address: &str, environment: &Environment) -> Vec<String> {
         let (result, count) = sample.split_once("\"} ")?;
         (count != "0").then(|| format!("{count} {result}"))
     };
-    let polled = timeout(environment, Duration::from_secs(60), async {
-        loop {
-            let page = metrics_of(address, environment).await.unwrap_or_default();
-            let results: Vec<String> = page.lines().filter_map(nonzero).collect();
-            if !results.is_empty() {
-                return results;
-            }
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    polled.await.expect("the node looked up no module")
+    until_some(environment, "a module lookup", async || {
+        let page = metrics_of(address, environment).await?;
+        let results: Vec<String> = page.lines().filter_map(nonzero).collect();
+        (!results.is_empty()).then_some(results)
+    })
+    .await
 }
 
 /// Returns the files under a directory that are cache entries, whatever their names are.

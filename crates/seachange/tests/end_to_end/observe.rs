@@ -5,12 +5,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use environment::{Environment, timeout};
+use environment::Environment;
 use seachange::cli::connection::metrics_of;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, run};
+use crate::wait::wait_until;
 
 /// A generous timeout for a busy machine. Tests normally finish much sooner.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -196,27 +197,23 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     );
     signal(pid, "STOP");
     let reached = format!("seachange_peer_reached{peer}");
-    until(
-        &environment,
-        "the leader to lose contact with the follower",
-        async || {
-            page_of(&cluster, leader, &environment)
-                .await
-                .contains(&format!("{reached}0\n"))
-        },
-    )
+    wait_until(&environment, async || {
+        page_of(&cluster, leader, &environment)
+            .await
+            .contains(&format!("{reached}0\n"))
+    })
     .await;
     let found = cause(&line, follows);
     signal(pid, "CONT");
     let (cause_found, _) = found.expect("a finding");
     assert_eq!(cause_found, "unreachable");
-    until(&environment, "the leader to reach the follower", async || {
+    wait_until(&environment, async || {
         page_of(&cluster, leader, &environment)
             .await
             .contains(&format!("{reached}1\n"))
     })
     .await;
-    until(&environment, "doctor to report the follower as reachable", async || {
+    wait_until(&environment, async || {
         cause(&line, follows).is_none_or(|(cause, _)| cause != "unreachable")
     })
     .await;
@@ -239,13 +236,4 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
 async fn node_id(cluster: &LocalCluster, number: usize, environment: &Environment) -> u64 {
     let status = seachange::cli::connection::status_of(cluster.nodes()[number].http(), environment).await;
     status.expect("a status").node
-}
-
-async fn until(environment: &Environment, what: &str, met: impl AsyncFn() -> bool) {
-    let waited = timeout(environment, TIMEOUT, async {
-        while !met().await {
-            environment.sleep(Duration::from_millis(50)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting for {what}");
 }

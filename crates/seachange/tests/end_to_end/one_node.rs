@@ -8,6 +8,7 @@ use client::wire::{Stage, Verdict};
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, app, assert_check, assert_mentions, checks_with, cluster, run};
+use crate::wait::until;
 
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -250,12 +251,12 @@ async fn restart_waits_for_port_in_use() {
     cluster.kill(0).unwrap();
     let occupier = environment.network.bind(&http).await.unwrap();
     let until_missed = async {
-        while !std::fs::read_to_string(&log)
-            .unwrap()
-            .contains("Address already in use")
-        {
-            environment.sleep(Duration::from_millis(10)).await;
-        }
+        let is_logged = || {
+            std::fs::read_to_string(&log)
+                .unwrap()
+                .contains("Address already in use")
+        };
+        until(&environment, "the failed start", is_logged).await;
         drop(occupier);
     };
     let both = futures::future::join(cluster.restart(0), until_missed);

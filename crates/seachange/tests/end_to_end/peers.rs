@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
 use crate::binary::{CommandLine, log_line, program, start_cluster};
+use crate::served::failed_start;
 use crate::signed::{AuthenticatedCli, Certificates};
 
 async fn is_accepted(environment: Environment, cluster: &LocalCluster) -> bool {
@@ -20,17 +21,7 @@ async fn is_accepted(environment: Environment, cluster: &LocalCluster) -> bool {
 /// Starts a node with the certificate `own`, which must fail. Returns its standard error.
 fn cannot_serve(certificates: &Certificates, own: &str, more: &[&str]) -> String {
     let [ca, own, data] = ["ca.crt", own, "data"].map(|file| certificates.text(file));
-    let serve = [
-        "serve",
-        "--http",
-        "127.0.0.1:0",
-        "--peer",
-        "127.0.0.1:0",
-        "--data",
-        &data,
-    ];
-    let result =
-        CommandLine::at(String::new()).run(&[&serve[..], &["--ca", &ca, "--certificate", &own], more].concat());
+    let result = failed_start(data, &[&["--ca", &ca, "--certificate", &own], more].concat());
     assert_ne!(result.code, 0, "{result:?}");
     result.err
 }

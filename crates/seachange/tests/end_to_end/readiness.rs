@@ -9,6 +9,7 @@ use seachange::cli::connection::{admin_at, health_of};
 use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, cluster};
+use crate::wait::{poll, wait_until};
 
 /// The remedy for clusters that forward to each other, which names neither of them.
 const SWITCH_EITHER: &str = "`seachange migrate switch --from OTHER` at the cluster";
@@ -19,16 +20,11 @@ async fn health(cluster: &LocalCluster, environment: &Environment) -> Health {
 
 /// Waits until `/readyz` fails with a reason that contains `text`, then checks that `status` reports it.
 async fn await_unready(cluster: &LocalCluster, environment: &Environment, text: &str) {
-    let unready = timeout(environment, Duration::from_secs(60), async {
-        while !health(cluster, environment)
-            .await
-            .reason
-            .is_some_and(|reason| reason.contains(text))
-        {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    assert!(unready.await.is_ok(), "{:?}", health(cluster, environment).await);
+    poll(environment, async || match health(cluster, environment).await.reason {
+        Some(reason) if reason.contains(text) => Ok(()),
+        other => Err(format!("the reason is {other:?}")),
+    })
+    .await;
     let status = CommandLine::of(cluster).fails(1, &["status", "--check"]);
     assert_eq!(status.matches(text).count(), 1, "{status}");
 }
@@ -116,12 +112,7 @@ async fn forwarding_node_is_ready_while_successor_serves() {
     // After a restart, a ready node has certainly checked its successor.
     blue.kill(0).unwrap();
     blue.restart(0).await.unwrap();
-    let ready = timeout(&environment, Duration::from_secs(60), async {
-        while !health(&blue, &environment).await.ok {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    ready.await.unwrap();
+    wait_until(&environment, async || health(&blue, &environment).await.ok).await;
     CommandLine::of(&blue).ok(&["status", "--check"]);
     green.kill(0).unwrap();
     await_unready(&blue, &environment, "`seachange migrate reopen`").await;

@@ -9,6 +9,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::binary::{self, CommandLine, CommandOutput, app, assert_mentions, cluster, program};
+use crate::served::failed_start;
 
 fn objects(text: &str) -> Vec<Value> {
     text.lines()
@@ -486,20 +487,8 @@ async fn running_follower_is_copied_and_replayed() {
     let error = replay(&["--data", &keep, "--json"]).error(1, "unreadable");
     assert_mentions(&error, &[&log.display().to_string(), "seachange replay --from"]);
     std::fs::write(&log, whole).unwrap();
-    let served = Command::new(program())
-        .args([
-            "serve",
-            "--http",
-            "127.0.0.1:0",
-            "--peer",
-            "127.0.0.1:0",
-            "--data",
-            &keep,
-        ])
-        .output()
-        .unwrap();
-    let error = String::from_utf8_lossy(&served.stderr).into_owned();
-    assert!(!served.status.success() && error.contains("cannot serve"), "{error}");
+    let served = failed_start(&keep, &[]);
+    assert!(served.code != 0 && served.err.contains("cannot serve"), "{served:?}");
 
     // The node is no longer running.
     assert_mentions(

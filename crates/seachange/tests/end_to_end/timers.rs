@@ -1,7 +1,5 @@
 //! Payload versions of timers, failed timers and internal commands, through the command line and the client protocols.
 
-use std::time::Duration;
-
 use client::wire::{Code, Verdict};
 use client::{Admin, Client, HttpRequest, Options};
 use environment::Environment;
@@ -9,6 +7,7 @@ use serde_json::json;
 
 use crate::binary::{CommandLine, assert_check, cluster};
 use crate::served::json_of;
+use crate::wait::poll;
 
 /// A version of the application in `formats/alarm`. Command `set` stores its payload as a timer, under the digit of its
 /// payload version. Every other command writes its payload to table `rung`, under the digit of its own payload version.
@@ -40,14 +39,11 @@ fn schedule(line: &CommandLine, key: &str, at_ms: u64, command: &str) {
 
 /// Repeats a command until its output contains `expected`, and returns that output.
 async fn until(line: &CommandLine, environment: &Environment, arguments: &[&str], expected: &str) -> String {
-    for _ in 0..600 {
-        let output = line.run(arguments).out;
-        if output.contains(expected) {
-            return output;
-        }
-        environment.sleep(Duration::from_millis(50)).await;
-    }
-    panic!("{arguments:?} never printed {expected:?}: {:?}", line.run(arguments));
+    poll(environment, async || match line.run(arguments) {
+        result if result.out.contains(expected) => Ok(result.out),
+        result => Err(format!("{arguments:?} did not print {expected:?}: {result:?}")),
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,8 +17,6 @@ mod nodes;
 mod operator;
 mod oracles;
 mod plan;
-#[path = "../../../../testing/prerequisites.rs"]
-mod prerequisites;
 mod proxy;
 mod run;
 mod small_disk;
@@ -37,12 +35,24 @@ fn number_of(variable: &str, default: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn client_history_stays_consistent_under_faults() {
+#[ignore = "slow"]
+async fn history_survives_process_and_network_faults() {
+    check(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow, requires root"]
+async fn history_survives_full_disks_too() {
+    check(true).await;
+}
+
+async fn check(full_disk: bool) {
     let environment = environment::real::environment();
     let settings = Settings {
         seed: number_of("CHAOS_SEED", SEED),
         time: Duration::from_secs(number_of("CHAOS_SECONDS", SECONDS)),
         keep: std::env::var_os("CHAOS_KEEP").is_some(),
+        full_disk,
         program: nodes::build().unwrap(),
     };
     let (seed, seconds) = (settings.seed, settings.time.as_secs());
@@ -50,7 +60,8 @@ async fn client_history_stays_consistent_under_faults() {
     let limit = settings.time + OVERHEAD_MAX;
     let running = run::run(settings, environment.clone());
     let ended = environment::timeout(&environment, limit, running).await;
-    let again = format!("CHAOS_SEED={seed} CHAOS_SECONDS={seconds} cargo test -p sim --test chaos -- --nocapture");
+    let again =
+        format!("CHAOS_SEED={seed} CHAOS_SECONDS={seconds} cargo test -p sim --test chaos -- --ignored --nocapture");
     match ended {
         Ok(Ok(())) => {}
         Ok(Err(error)) => panic!("{error:#}\n\nto reproduce: {again}"),

@@ -27,6 +27,8 @@ pub struct Settings {
     pub seed: u64,
     pub time: Duration,
     pub keep: bool,
+    /// Whether one node has a small disk that fills up. Mounting it requires root.
+    pub full_disk: bool,
     pub program: PathBuf,
 }
 
@@ -37,14 +39,7 @@ const RESPONSES_PER_SECOND_MIN: u64 = 10;
 /// Performs one run, from starting the nodes to checking the oracles.
 pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result<()> {
     let mut rng = Rng::new(settings.seed, "chaos");
-    let disk = match SmallDisk::create() {
-        Ok(disk) => Some(disk),
-        Err(error) => {
-            let reason = format!("cannot create a tmpfs, which requires root: {error}");
-            crate::prerequisites::skip("the full-disk faults of the chaos test", reason)?;
-            None
-        }
-    };
+    let disk = settings.full_disk.then(SmallDisk::create).transpose()?;
     let plan = Plan::draw(&mut rng.fork(), settings.time, disk.is_some().then_some(SMALL));
     let begun = environment.clock.now();
     let nodes = Nodes::start(&settings.program, disk, settings.keep, environment.clone()).await?;

@@ -131,7 +131,7 @@ async fn node_without_jwt_keys_is_reported() {
     let (cluster, _) = tokio::join!(starting, provider.respond(500, &nothing));
     let cli = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     let is_reported = || cli.ok(&["status"]).contains("accepts no JWTs");
-    crate::backup::until(&real::environment(), "the finding", is_reported).await;
+    crate::wait::until(&real::environment(), "the finding", is_reported).await;
     cluster.stop().await;
 }
 

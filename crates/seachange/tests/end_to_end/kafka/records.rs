@@ -6,6 +6,7 @@ use machine::kafka::Code;
 
 use super::*;
 use crate::binary::app;
+use crate::wait::wait_until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_at_new_leader_is_deduplicated() {
@@ -114,9 +115,8 @@ async fn backfill_survives_retention_and_a_restart() {
     let mut leader = Connection::to_leader(&cluster).await;
     // When this record has expired, retention has examined the first one too.
     backfill(&cluster, "brief").await;
-    while leader.fetch(&fetch("brief", 0)).await.code != Code::OFFSET_OUT_OF_RANGE {
-        environment::real::environment().sleep(Duration::from_millis(50)).await;
-    }
+    let has_expired = async || leader.fetch(&fetch("brief", 0)).await.code == Code::OFFSET_OUT_OF_RANGE;
+    wait_until(&environment::real::environment(), has_expired).await;
     assert_eq!(values(leader.fetch(&fetch("history", 0)).await), ["0 old"]);
 }
 

@@ -9,8 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::binary::{assert_mentions, run};
-use crate::prerequisites::skip;
-use crate::s3_server::{self, S3Server};
+use crate::s3_server::S3Server;
 use crate::served::NodeProcess;
 
 const SEGMENT_BYTES: u64 = 16 << 10;
@@ -24,7 +23,7 @@ fn value(offset: u64) -> String {
 }
 
 async fn until(what: &str, met: impl FnMut() -> bool) {
-    crate::backup::until(&environment::real::environment(), what, met).await;
+    crate::wait::until(&environment::real::environment(), what, met).await;
 }
 
 /// Returns all files below a directory, in order.
@@ -344,11 +343,10 @@ async fn migration_target_offloads_its_own_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires weed"]
 async fn application_stream_is_read_from_encrypted_s3() {
     let (scratch, server_directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let Some(server) = S3Server::start(server_directory.path()) else {
-        return skip("tiered storage in S3", s3_server::MISSING).unwrap();
-    };
+    let server = S3Server::start(server_directory.path());
     let [key, credentials] = [scratch.path().join("key"), server.credentials_file()].map(|it| it.display().to_string());
     assert_eq!(
         run(Command::new(program()).args(["backup", "key", "--out", &key])).code,

@@ -2,9 +2,10 @@
 
 use client::wire::{Code, RevertRequest, ServedBy, Stage, TakeoverFindingStatus};
 
-use super::conclusion::{admin, until};
+use super::conclusion::admin;
 use super::{TRANSFER, ledgers};
 use crate::binary::CommandLine;
+use crate::wait::until_some;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_cluster_reports_on_the_other() {
@@ -32,7 +33,7 @@ async fn each_cluster_reports_on_the_other() {
             .pop()
             .filter(|it| it.lag_ms.is_some())
     };
-    let progress = until(&environment, "the lag", has_lag).await;
+    let progress = until_some(&environment, "the lag", has_lag).await;
     let accounts = progress.tables.iter().find(|it| it.name == "accounts").unwrap();
     assert_eq!((accounts.copied, accounts.total), (2, Some(3)));
     let transfers = progress
@@ -61,7 +62,7 @@ async fn each_cluster_reports_on_the_other() {
 
     let dry_run = async |options: &RevertRequest| new.dry_run_revert(takeover, options).await.unwrap();
     let mut options = RevertRequest::default();
-    until(&environment, "a revert to be possible", async || {
+    until_some(&environment, "a revert to be possible", async || {
         dry_run(&options).await.ready.then_some(())
     })
     .await;

@@ -10,6 +10,7 @@ use environment::Environment;
 use environment::channel::oneshot;
 use rustix::process::Signal;
 use seachange::commands::serve::Ready;
+use seachange::demo::local_cluster::serve_command;
 
 use super::paused::{Paused, signal};
 use crate::proxy::Proxy;
@@ -144,14 +145,11 @@ impl Node {
 
     fn command(&self) -> anyhow::Result<Command> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let mut command = Command::new(&self.program);
+        let mut command = serve_command(&self.program, &self.data, &FLAGS);
         command
-            .args(["serve", "--json", "--until-stdin-ends", "--name", &self.name])
-            .args(["--http", "127.0.0.1:0", "--advertise-http", self.http.address()])
-            .args(["--peer", "127.0.0.1:0", "--advertise-peer", self.peer.address()])
-            .arg("--data")
-            .arg(&self.data)
-            .args(FLAGS)
+            .args(["--json", "--until-stdin-ends", "--name", &self.name])
+            .args(["--advertise-http", self.http.address()])
+            .args(["--advertise-peer", self.peer.address()])
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -160,12 +158,6 @@ impl Node {
             .process_group(0);
         if let Some(peer) = &self.join {
             command.args(["--join", peer]);
-        }
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("SEACHANGE_") && !matches!(&*text, "SEACHANGE_LOG" | "SEACHANGE_CODE_CACHE") {
-                command.env_remove(&name);
-            }
         }
         Ok(command)
     }

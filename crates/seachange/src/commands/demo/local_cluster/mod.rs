@@ -2,6 +2,7 @@
 
 mod node;
 mod secured;
+mod serve_command;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -15,6 +16,8 @@ use client::wire::Status;
 use crate::cli::connection;
 pub use node::LocalNode;
 pub use secured::certify;
+#[doc(hidden)]
+pub use serve_command::serve_command;
 
 /// Time limit for a node to become ready, and for all nodes to become voters.
 const START_MAX: Duration = Duration::from_secs(30);
@@ -79,7 +82,7 @@ impl LocalCluster {
             let node = LocalNode::start(program, node_directory, join, flags, &cluster.environment).await?;
             cluster.nodes.push(node);
         }
-        cluster.wait_for_voters().await?;
+        cluster.settled().await?;
         Ok(cluster)
     }
 
@@ -108,20 +111,29 @@ impl LocalCluster {
         futures::future::join_all(requests).await
     }
 
-    async fn wait_for_voters(&self) -> anyhow::Result<()> {
+    /// Waits until all nodes are ready voters at one level, and have applied the entries that any of them had by then.
+    ///
+    /// # Errors
+    /// The cluster did not settle in time.
+    pub async fn settled(&self) -> anyhow::Result<()> {
         let deadline = self.environment.clock.now() + START_MAX;
+        let mut awaited = u64::MAX;
         loop {
-            let statuses = self.statuses().await;
-            let is_complete = |status: Status| {
+            let statuses: Vec<Status> = self.statuses().await.into_iter().flatten().collect();
+            let is_complete = |status: &Status| {
                 let voters = status.members.iter().filter(|member| member.voter).count();
-                voters == self.nodes.len() && status.leader.is_some()
+                voters == self.nodes.len() && status.leader.is_some() && status.level == statuses[0].level
             };
-            if statuses.into_iter().all(|status| status.is_some_and(is_complete)) && self.are_ready().await {
-                return Ok(());
+            if statuses.len() == self.nodes.len() && statuses.iter().all(is_complete) && self.are_ready().await {
+                // The index does not follow new writes, but it falls if a new leader truncates a log.
+                awaited = awaited.min(statuses.iter().map(|status| status.last).max().unwrap_or(0));
+                if statuses.iter().all(|status| status.applied >= awaited) {
+                    return Ok(());
+                }
             }
             if self.environment.clock.now() > deadline {
                 bail!(
-                    "not all of the {} nodes became voters within {} s{}",
+                    "not all of the {} nodes became ready voters within {} s{}",
                     self.nodes.len(),
                     START_MAX.as_secs(),
                     self.log_ends()
@@ -217,7 +229,7 @@ impl LocalCluster {
         let node = &mut self.nodes[number];
         loop {
             match node.restart(environment).await {
-                // While the node was down, its port may have been assigned to an outgoing connection.
+                // Only Linux reserves the port while the node is down. Elsewhere, it may have been assigned to an outgoing connection.
                 Err(_) if node.port_was_taken() && environment.clock.now() < deadline => {
                     node.wait_for_exit(environment).await?;
                     environment.sleep(PORT_PAUSE).await;

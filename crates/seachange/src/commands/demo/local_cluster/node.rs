@@ -8,7 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use environment::Environment;
 use environment::channel::oneshot;
+use environment::real::ReservedPort;
 
+use super::serve_command::{ANY_PORT, serve_command};
 use crate::commands::serve::Ready;
 
 /// Time limit for a node to drain and exit after it is asked to stop.
@@ -25,6 +27,8 @@ pub struct LocalNode {
     flags: Vec<String>,
     ready: Ready,
     process: Option<Child>,
+    /// The reservations that keep other processes off the ports while the node is down.
+    ports: Vec<ReservedPort>,
 }
 
 /// Returns the name of the node with the given number: `a`, `b` and so on.
@@ -51,20 +55,23 @@ impl LocalNode {
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
             ready: Ready {
                 name,
-                http: "127.0.0.1:0".into(),
-                peer: "127.0.0.1:0".into(),
+                http: String::new(),
+                peer: String::new(),
                 kafka: None,
                 pid: 0,
             },
             process: None,
+            ports: Vec::new(),
         };
+        node.ready.http = node.reserve_port()?;
+        node.ready.peer = node.reserve_port()?;
         node.restart(environment).await?;
         Ok(node)
     }
 
     pub(super) async fn restart(&mut self, environment: &Environment) -> anyhow::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let child = self.command(log).spawn();
+        let child = self.command(log)?.spawn();
         let mut child = child.with_context(|| format!("cannot start {}", self.program.display()))?;
         let (sender, receiver) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
@@ -92,14 +99,24 @@ impl LocalNode {
         Ok(())
     }
 
-    fn command(&self, log: File) -> Command {
-        let mut command = Command::new(&self.program);
+    fn reserve_port(&mut self) -> anyhow::Result<String> {
+        let port = ReservedPort::new().context("cannot reserve a port")?;
+        let address = port.address().to_string();
+        self.ports.push(port);
+        Ok(address)
+    }
+
+    fn command(&mut self, log: File) -> anyhow::Result<Command> {
+        let mut flags = self.flags.clone();
+        let kafka = flags.iter_mut().skip_while(|flag| *flag != "--kafka").nth(1);
+        if let Some(kafka) = kafka.filter(|address| *address == ANY_PORT) {
+            *kafka = self.reserve_port()?;
+        }
+        let identity = ["--name", self.name(), "--http", self.http(), "--peer", self.peer()];
+        let mut command = serve_command(&self.program, &self.data(), &identity);
         command
-            .args(["serve", "--json", "--until-stdin-ends"])
-            .args(["--name", self.name(), "--http", self.http(), "--peer", self.peer()])
-            .arg("--data")
-            .arg(self.data())
-            .args(&self.flags)
+            .args(["--json", "--until-stdin-ends"])
+            .args(flags)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -108,14 +125,7 @@ impl LocalNode {
         if let Some(peer) = &self.join {
             command.args(["--join", peer]);
         }
-        // The user's `SEACHANGE_*` variables are meant for their own nodes, and must not affect this one.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("SEACHANGE_") && !matches!(&*text, "SEACHANGE_LOG" | "SEACHANGE_CODE_CACHE") {
-                command.env_remove(&name);
-            }
-        }
-        command
+        Ok(command)
     }
 
     /// Returns the node's Kafka address, if Kafka is enabled.
