@@ -329,8 +329,12 @@ impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
         }
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        let count = reader.count()?;
-        (0..count).map(|_| <(K, V)>::decode(reader)).collect()
+        // `collect` would compile a sort and a bulk loader for each of about 80 map types.
+        let mut map = BTreeMap::new();
+        for _ in 0..reader.count()? {
+            map.insert(K::decode(reader)?, V::decode(reader)?);
+        }
+        Ok(map)
     }
 }
 
@@ -340,8 +344,11 @@ impl<K: Codec + Ord> Codec for BTreeSet<K> {
         self.iter().for_each(|key| key.encode(out));
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        let count = reader.count()?;
-        (0..count).map(|_| K::decode(reader)).collect()
+        let mut set = BTreeSet::new();
+        for _ in 0..reader.count()? {
+            set.insert(K::decode(reader)?);
+        }
+        Ok(set)
     }
 }
 
