@@ -7,7 +7,7 @@ mod api;
 mod api_names;
 pub mod batch;
 pub mod compression;
-#[cfg(test)]
+#[cfg(all(test, feature = "cross-check"))]
 mod cross_check;
 pub mod limits;
 pub mod messages;

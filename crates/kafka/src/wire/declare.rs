@@ -71,7 +71,7 @@ macro_rules! messages {
             }
         }
 
-        #[cfg(test)]
+        #[cfg(all(test, feature = "cross-check"))]
         impl $crate::wire::sample::Sample for $name {
             fn sample(numbers: &mut $crate::wire::sample::Numbers) -> Self {
                 $name {

@@ -4,7 +4,7 @@
 
 mod declare;
 mod primitives;
-#[cfg(test)]
+#[cfg(all(test, feature = "cross-check"))]
 pub(crate) mod sample;
 
 use bytes::{Buf, Bytes};
