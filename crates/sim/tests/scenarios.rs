@@ -1,36 +1,37 @@
-//! Runs every scenario in `scenarios/` and compares its output with the recorded output.
+//! Runs each scenario in `scenarios/` as a test, and compares its output with the recorded output.
 
 use std::path::Path;
+use std::process::ExitCode;
 
-use sim::explore::run_all;
+use libtest_mimic::{Arguments, Failed, Trial};
+use sim::explore::run_isolated;
 use sim::script::Script;
 
-#[test]
-fn scenarios_match_recorded_output() {
+fn main() -> ExitCode {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let mut files: Vec<_> = std::fs::read_dir(directory)
-        .expect("the scenarios")
-        .map(|entry| entry.expect("an entry").path())
-        .collect();
+    let entries = std::fs::read_dir(directory).expect("the scenarios");
+    let mut files: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.sort();
     assert!(files.len() >= 16);
-    let texts: Vec<String> = files
-        .iter()
-        .map(|file| std::fs::read_to_string(file).expect("a scenario"))
-        .collect();
-    let scripts: Vec<Script> = texts.iter().map(|text| text.parse().expect("a script")).collect();
-    let reports = run_all(&scripts).expect("runs");
-    assert_eq!(reports.len(), files.len());
-    for ((file, text), report) in files.iter().zip(&texts).zip(reports) {
-        let name = file.display();
-        if let Some(violation) = report.violation {
-            panic!("{name}: {violation}");
-        }
-        let now = report.script.to_string();
-        assert_eq!(
-            &now, text,
-            "the output of {name} differs from the recorded output; to accept it, run: cargo run -p sim -- \
-                 scenario --accept {name}"
-        );
+    let trials = files.into_iter().map(|file| {
+        let name = file.file_stem().expect("a name").to_string_lossy().into_owned();
+        Trial::test(name, move || check(&file))
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+}
+
+fn check(file: &Path) -> Result<(), Failed> {
+    let recorded = std::fs::read_to_string(file)?;
+    let script: Script = recorded.parse().expect("a script");
+    let report = run_isolated(&script, false)?;
+    if let Some(violation) = report.violation {
+        return Err(violation.into());
     }
+    assert_eq!(
+        report.script.to_string(),
+        recorded,
+        "the output differs from the recorded output; to accept it, run: cargo run -p sim -- scenario --accept {}",
+        file.display()
+    );
+    Ok(())
 }
