@@ -1,6 +1,6 @@
 //! The project's development tasks; `cargo xtask help` lists them.
 //!
-//! `ci` is all of CI and runs locally. A check whose prerequisite is missing is reported as skipped, and fails if the
+//! `ci --full` is all of CI and runs locally. A check whose prerequisite is missing is reported as skipped, and fails if the
 //! environment has `CI=true`.
 
 mod alerts;
@@ -16,15 +16,17 @@ mod fuzz;
 mod guests;
 mod kafka;
 mod kubernetes;
+mod measure;
 mod mutants;
 mod peers;
-#[path = "../../testing/prerequisites.rs"]
 mod prerequisites;
 mod python;
 mod releases;
 mod repository;
 mod semver;
 mod source;
+mod stress;
+mod test_runner;
 mod tidy;
 mod typescript;
 
@@ -35,7 +37,10 @@ use anyhow::bail;
 const USAGE: &str = "\
 usage: cargo xtask TASK
 
-  ci            run all of CI: formatting, arrows, tidy, clippy, guests and tests
+  test          run all Rust tests, or those whose names contain a filter (--full: also the slow ones and older releases)
+  ci            run the linters, the type checks, the smoke tests and the Rust tests, or the named steps
+                (--full: every check; --resume: omit the steps that have passed; --list: only list the steps)
+  stress        run all or the named real-time suites five times beside a CPU load
   arrows        check the allowed dependencies of crates, folders and files
   tidy          check file and function lengths, names, paths, and untested limits
   guests        build the checked-in WASM modules in apps/ (--check: compare them with a fresh build)
@@ -84,6 +89,8 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
     };
     match task {
         "ci" => ci::run(&root, rest),
+        "test" => test_runner::run(&root, rest),
+        "stress" => stress::run(&root, rest),
         "arrows" => repository::report("arrows", &arrows::check(&root)?),
         "tidy" => repository::report("tidy", &tidy::check(&root)?),
         "guests" => guests::run(rest),
@@ -110,18 +117,5 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
             Ok(())
         }
         other => bail!("unknown task {other:?}\n{USAGE}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::prerequisites::report;
-
-    #[test]
-    fn skip_is_printed_and_fails_in_ci() {
-        let mut printed = Vec::new();
-        report(false, "alerts", "no promtool", &mut printed).unwrap();
-        assert_eq!(printed, b"SKIPPED alerts: no promtool\n");
-        assert!(report(true, "alerts", "no promtool", &mut printed).is_err());
     }
 }

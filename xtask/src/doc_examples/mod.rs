@@ -20,7 +20,13 @@ const README: &str = "README.md";
 const TUTORIAL: &str = "docs/tutorial.md";
 const TYPESCRIPT_TUTORIAL: &str = "docs/tutorial-typescript.md";
 /// Commands that set up the reader's machine, or that other CI steps run.
-const SKIPPED: [&str; 4] = ["cargo run ", "cargo test", "export PATH=", "rustup target add "];
+const SKIPPED: [&str; 5] = [
+    "cargo run ",
+    "cargo test",
+    "cargo xtask ",
+    "export PATH=",
+    "rustup target add ",
+];
 const BUILD_MODULE: &str = "cargo build --release --target wasm32-unknown-unknown";
 
 /// Runs the examples of the named pages, or of all pages.

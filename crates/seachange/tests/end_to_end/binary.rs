@@ -17,19 +17,23 @@ pub fn program() -> &'static Path {
     static CODE_CACHE_FILLED: Once = Once::new();
     CODE_CACHE_FILLED.call_once(|| {
         // `cargo xtask test` starts a process for each test, and fills the cache before the first.
-        if std::env::var_os("TEST_CODE_CACHE_FILLED").is_some() {
-            return;
-        }
-        for name in [
-            "documents/documents",
-            "documents/level-2/documents",
-            "transform/transform",
-        ] {
-            let module = std::fs::read(app(name).with_extension("wasm")).unwrap();
-            host::Registry::new(Vec::new()).try_module(&module).unwrap();
+        if std::env::var_os("TEST_CODE_CACHE_FILLED").is_none() {
+            built_in_modules_compile();
         }
     });
     Path::new(env!("CARGO_BIN_EXE_seachange"))
+}
+
+#[test]
+fn built_in_modules_compile() {
+    for name in [
+        "documents/documents",
+        "documents/level-2/documents",
+        "transform/transform",
+    ] {
+        let module = std::fs::read(app(name).with_extension("wasm")).unwrap();
+        host::Registry::new(Vec::new()).try_module(&module).expect(name);
+    }
 }
 
 /// Returns the directory of an example application in the repository.

@@ -10,6 +10,7 @@ mod calls;
 mod clean_stop;
 mod collections;
 mod command_line;
+mod connection_limit;
 mod connector;
 mod consumers;
 mod continuous_backup;
@@ -39,8 +40,6 @@ mod one_node;
 mod peers;
 mod permissions;
 mod planning;
-#[path = "../../../../testing/prerequisites.rs"]
-mod prerequisites;
 mod readiness;
 mod releases;
 mod replay;
