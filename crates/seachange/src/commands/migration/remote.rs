@@ -157,6 +157,21 @@ impl Remote {
         Ok(SecureNetwork::around(self.environment.clone(), tls, plaintext, None))
     }
 
+    /// Returns an environment that presents `--certificate` to etcd, as release 0.2.0 did, unless etcd has its own TLS
+    /// flags. It requires TLS and has no token. Presenting a certificate does not disclose its private key.
+    pub fn etcd_fallback(&self, flags: &EtcdFlags) -> Result<Option<Environment>, CliError> {
+        if flags.are_set() || self.credentials.certificate.is_none() {
+            return Ok(None);
+        }
+        let tls = self.credentials.load_tls(&self.environment)?;
+        Ok(Some(SecureNetwork::around(
+            self.environment.clone(),
+            tls,
+            Plaintext::Refused,
+            None,
+        )))
+    }
+
     /// Adds a remedy to an error that may have occurred because the token was not sent to the other cluster.
     pub fn advise(&self, mut error: anyhow::Error) -> anyhow::Error {
         if self.has_withheld_token.load(Ordering::Relaxed)

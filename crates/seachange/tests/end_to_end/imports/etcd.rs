@@ -2,16 +2,17 @@
 
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use client::wire::to_base64;
 use client::{Http, HttpRequest, Options};
 use environment::Environment;
+use environment::real::ReservedPort;
 use serde_json::{Value, json};
 
 use super::{Site, import};
-use crate::binary::{assert_mentions, program, run};
-use crate::prerequisites::skip;
+use crate::binary::{app, assert_mentions, program, run};
+use crate::signed::{AuthenticatedCli, Certificates};
+use crate::wait::wait_until;
 
 const ACCOUNTS: [&str; 2] = ["--table", "accounts"];
 const PASSWORD: &str = "correct horse";
@@ -40,63 +41,47 @@ struct Etcd {
     process: Option<Process>,
     data: tempfile::TempDir,
     address: String,
+    _port: ReservedPort,
     environment: Environment,
     http: Http,
     requires_login: bool,
-}
-
-async fn until(environment: &Environment, what: &str, is_met: impl AsyncFn() -> bool) {
-    let waited = environment::timeout(environment, Duration::from_secs(60), async {
-        while !is_met().await {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out while waiting for {what}");
+    /// The flags that make etcd require client certificates. Empty for plaintext.
+    tls_flags: Vec<String>,
 }
 
 impl Etcd {
-    /// Starts etcd. If it is not installed, reports the current test as skipped and returns `None`.
-    async fn start() -> Option<Etcd> {
-        if Command::new("etcd").arg("--version").output().is_err() {
-            let reason = "etcd was not found. Debian's package etcd-server has it.";
-            skip(std::thread::current().name().unwrap_or("a test"), reason).unwrap();
-            return None;
-        }
+    async fn start() -> Etcd {
         let environment = environment::real::environment();
         // etcd's gateway connects to the configured port, so etcd cannot choose the port itself.
-        let address = environment
-            .network
-            .bind("127.0.0.1:0")
-            .await
-            .unwrap()
-            .local_addr()
-            .to_string();
+        let port = ReservedPort::new().unwrap();
+        let address = port.address().to_string();
         let mut etcd = Etcd {
+            _port: port,
             process: None,
             data: tempfile::tempdir().unwrap(),
             http: Http::new(environment.clone(), Options::new([&address])).unwrap(),
             address,
             environment,
             requires_login: false,
+            tls_flags: Vec::new(),
         };
         etcd.restart().await;
-        Some(etcd)
+        etcd
     }
 
     async fn restart(&mut self) {
         self.process = None;
-        let url = format!("http://{}", self.address);
+        let scheme = if self.tls_flags.is_empty() { "http" } else { "https" };
+        let url = format!("{scheme}://{}", self.address);
         let mut command = Command::new("etcd");
         command.arg("--data-dir").arg(self.data.path().join("etcd"));
         command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
         command.args(["--listen-peer-urls", "http://127.0.0.1:0", "--bcrypt-cost", "4"]);
         command.args(["--heartbeat-interval", "20", "--election-timeout", "200"]);
+        command.args(&self.tls_flags);
         self.process = Some(Process(command.stderr(Stdio::null()).spawn().unwrap()));
         let members = HttpRequest::post("/v3/cluster/member/list", "{}");
-        until(&self.environment, "etcd", async || {
-            self.http.send_once(&members).await.is_ok()
-        })
-        .await;
+        wait_until(&self.environment, async || self.http.send_once(&members).await.is_ok()).await;
     }
 
     async fn call(&self, path: &str, body: Value) -> Value {
@@ -130,6 +115,16 @@ impl Etcd {
         self.requires_login = true;
     }
 
+    async fn require_certificate(&mut self, certificates: &Certificates) {
+        let files = [("cert", "node.crt"), ("key", "node.key"), ("trusted-ca", "ca.crt")];
+        self.tls_flags = files
+            .map(|(flag, file)| format!("--{flag}-file={}", certificates.text(file)))
+            .into();
+        self.tls_flags.push("--client-cert-auth".to_owned());
+        self.http = Http::new(certificates.environment(Some("ada")), Options::new([&self.address])).unwrap();
+        self.restart().await;
+    }
+
     fn url(&self) -> String {
         format!("etcd://{}/accounts/", self.address)
     }
@@ -140,8 +135,9 @@ fn full_key(key: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires etcd"]
 async fn every_key_is_imported_or_named() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let etcd = Etcd::start().await;
     let site = Site::start().await;
     site.line.install("ledger-1");
     etcd.call("lease/grant", json!({"ID": 7, "TTL": 3600})).await;
@@ -177,8 +173,9 @@ async fn every_key_is_imported_or_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires etcd"]
 async fn oversized_page_is_read_in_parts() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let etcd = Etcd::start().await;
     let site = Site::start().await;
     site.line.install("ledger-1");
     // After the small values of the first page, the second page asks for more than one response may have.
@@ -191,8 +188,9 @@ async fn oversized_page_is_read_in_parts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires etcd"]
 async fn following_survives_restarts_and_compaction() {
-    let Some(mut etcd) = Etcd::start().await else { return };
+    let mut etcd = Etcd::start().await;
     let mut site = Site::start().await;
     site.line.install("ledger-1");
     etcd.call("lease/grant", json!({"ID": 7, "TTL": 3600})).await;
@@ -231,7 +229,7 @@ async fn following_survives_restarts_and_compaction() {
             assert!(!logged().contains("seachange: "), "{}", logged());
             site.keys("ledger", "accounts").await == keys
         };
-        until(&site.environment, "the keys", has).await;
+        wait_until(&site.environment, has).await;
     };
     has_keys(&site, &["a", "b"]).await;
 
@@ -249,10 +247,7 @@ async fn following_survives_restarts_and_compaction() {
     site.cluster.kill(0).unwrap();
     etcd.put("d", b"1", 0).await;
     etcd.delete("c").await;
-    until(&site.environment, "a timeout", async || {
-        logged().contains("waiting for the cluster")
-    })
-    .await;
+    wait_until(&site.environment, async || logged().contains("waiting for the cluster")).await;
     site.cluster.restart(0).await.unwrap();
     has_keys(&site, &["a", "d"]).await;
 
@@ -262,4 +257,25 @@ async fn following_survives_restarts_and_compaction() {
     assert!(follower.0.wait().unwrap().success(), "{}", logged());
     assert!(site.rows("ledger", "accounts").await[0].expires_at_ms.is_some());
     assert!(!logged().contains(PASSWORD));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires etcd"]
+async fn cluster_certificate_is_presented_if_required() {
+    let certificates = Certificates::new();
+    let mut etcd = Etcd::start().await;
+    etcd.put("ada", b"1815", 0).await;
+    etcd.require_certificate(&certificates).await;
+    let cluster = certificates.cluster(1, &[]).await;
+    let [ca, ada] = ["ca.crt", "ada.crt"].map(|file| certificates.path(file));
+    let line = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &ada)]);
+    line.ok(&["app", "install", &app("ledger-1").display().to_string()]);
+
+    let url = etcd.url();
+    let own_flags = ["--etcd-ca", &certificates.text("ca.crt"), "--timeout", "1"];
+    line.fails(&import(&url, "ledger", &own_flags), "--etcd-certificate");
+    let result = line.run(&import(&url, "ledger", &ACCOUNTS));
+    assert_eq!(result.code, 0, "{result:?}");
+    assert_mentions(&result.err, &["warning", "--etcd-certificate"]);
+    assert_mentions(&line.ok(&["get", "ledger", "accounts", "ada"]), &["1815"]);
 }

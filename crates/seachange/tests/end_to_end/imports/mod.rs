@@ -1,5 +1,6 @@
 //! Exports, and imports from files and from etcd.
 
+mod deletions;
 mod etcd;
 mod files;
 

@@ -242,6 +242,15 @@ impl Payloads {
         matches!(self.reading, Reading::Table(_))
     }
 
+    /// Returns the field names of a CSV or TSV file. Other formats have none.
+    #[must_use]
+    pub fn columns(&self) -> Vec<&str> {
+        let Reading::Table(table) = &self.reading else {
+            return Vec::new();
+        };
+        table.fields()
+    }
+
     /// Returns whether a payload's position counts JSON values instead of lines.
     #[must_use]
     pub fn counts_values(&self) -> bool {

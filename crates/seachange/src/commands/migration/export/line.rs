@@ -49,6 +49,15 @@ struct Fields {
     rules: Option<CollectionRules>,
 }
 
+/// A line with nothing but a key and a table, which is how release 0.2.0 deletes a row. Any other field could be a
+/// misspelled document.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BareKey {
+    table: Option<String>,
+    key: Box<RawValue>,
+}
+
 /// Deserializes a field in which `null` is a value.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::<RawValue>::deserialize(deserializer).map(Some)
@@ -67,6 +76,14 @@ impl Line {
         };
         out.write_all(&serde_json::to_vec(&fields)?)?;
         Ok(out.write_all(b"\n")?)
+    }
+
+    /// Returns the deletion that a line stands for if it has nothing but `key` and `table`.
+    pub fn parse_bare_key(text: &[u8]) -> Option<Line> {
+        let object = Some(text).filter(|text| text.trim_ascii_start().starts_with(b"{"))?;
+        let BareKey { table, key } = serde_json::from_slice(object).ok()?;
+        let row = ExtendedMigrationRow::new(key_of(&key)?, None);
+        Some(Line::Row { table, row })
     }
 
     pub fn parse(text: &[u8]) -> anyhow::Result<Line> {
@@ -140,6 +157,7 @@ impl Fields {
             }
             (None, Some(encoded), false) => decode("document_base64", encoded).map(Some),
             (None, None, true) => Ok(None),
+            (Some(document), None, true) if document.get() == "null" => Ok(None),
             (None, None, false) => bail!(
                 "it has no `document`; to delete the row, add \"deleted\": true, and for an empty document, add \
                  \"document_base64\": \"\""
@@ -220,6 +238,7 @@ mod tests {
     #[test]
     fn only_explicit_deletions_delete() {
         assert_eq!(document_of(r#"{"key":"a","deleted":true}"#), None);
+        assert_eq!(document_of(r#"{"key":"a","document": null ,"deleted":true}"#), None);
         assert_eq!(document_of(r#"{"key":"a","document":null}"#).unwrap(), "null");
         for text in [
             r#"{"key":"a"}"#,

@@ -28,17 +28,37 @@ pub(super) struct InputFile<'a> {
     bytes: u64,
     /// The field that contains the key, if each line is a document.
     key_field: Option<&'a str>,
+    /// Whether the rows that the file lacks are deleted.
+    prunes: bool,
 }
 
 /// One pass over a file.
 pub(super) struct Lines<'a> {
     file: &'a InputFile<'a>,
     payloads: Payloads,
+    /// The lines that delete a row without `deleted`.
+    bare_keys: Occurrences,
+    /// The lines that store `null`, and whose author may have meant a deletion.
+    null_documents: Occurrences,
+}
+
+/// The number of lines of one kind, and the position of the first.
+#[derive(Default)]
+struct Occurrences {
+    count: u64,
+    first: Option<u64>,
+}
+
+impl Occurrences {
+    fn add(&mut self, position: u64) {
+        self.count += 1;
+        self.first.get_or_insert(position);
+    }
 }
 
 impl<'a> InputFile<'a> {
     /// Opens a file, or standard input for `-`. A pipe is first copied to a temporary file.
-    pub fn open(path: &'a str, key_field: Option<&'a str>) -> Result<InputFile<'a>, CliError> {
+    pub fn open(path: &'a str, key_field: Option<&'a str>, prunes: bool) -> Result<InputFile<'a>, CliError> {
         let name = if path == "-" { "standard input" } else { path };
         let open = || {
             let file = match path {
@@ -54,6 +74,7 @@ impl<'a> InputFile<'a> {
             file,
             bytes,
             key_field,
+            prunes,
         })
     }
 
@@ -82,7 +103,12 @@ impl<'a> InputFile<'a> {
             open(is_array.then_some(Format::Json))
         };
         let payloads = detect().map_err(|error| self.unreadable(error))?;
-        Ok(Lines { file: self, payloads })
+        Ok(Lines {
+            file: self,
+            payloads,
+            bare_keys: Occurrences::default(),
+            null_documents: Occurrences::default(),
+        })
     }
 
     /// Fails if another program has changed the file's size since it was opened.
@@ -122,7 +148,7 @@ impl Lines<'_> {
                 // Only unnamed columns have a value.
                 (Ok(content), _) if content == b"{}" && self.is_table() => continue,
                 (Ok(content), Some(field)) => keyed_document(content, field),
-                (Ok(content), None) => exported_line(content),
+                (Ok(content), None) => self.parse_line(content, payload.position),
                 (Err(InvalidPayload::TooLarge), _) => Err(anyhow!(
                     "it is too large: a document has at most {DOCUMENT_BYTES_MAX} bytes"
                 )),
@@ -135,9 +161,54 @@ impl Lines<'_> {
         }
     }
 
+    fn parse_line(&mut self, content: Vec<u8>, position: u64) -> anyhow::Result<Line> {
+        if let Some(deletion) = Line::parse_bare_key(&content).filter(|_| self.deletes_bare_keys()) {
+            self.bare_keys.add(position);
+            return Ok(deletion);
+        }
+        let line = exported_line(content)?;
+        // A line with a shape comes from an export, in which `null` is always a document.
+        if let Line::Row { row, .. } = &line
+            && row.shape.is_none()
+            && row.document.as_ref().is_some_and(|document| document == "null")
+        {
+            self.null_documents.add(position);
+        }
+        Ok(line)
+    }
+
+    /// Returns whether a bare key can only mean a deletion. With `--prune`, it could name a row to retain. In CSV with
+    /// other columns, it is a row whose other cells are empty.
+    fn deletes_bare_keys(&self) -> bool {
+        !self.file.prunes
+            && self
+                .payloads
+                .columns()
+                .iter()
+                .all(|name| ["key", "table"].contains(name))
+    }
+
     /// Returns the signs that the file was misread. Call this at the end of the file.
     pub fn warnings(&self) -> Vec<String> {
-        self.payloads.warnings()
+        let describe = |lines: &Occurrences, effect: &str, remedy: &str| {
+            let location = self.location(lines.first?);
+            Some(format!(
+                "{location} {effect} ({} in total). {remedy}",
+                output::grouped(lines.count)
+            ))
+        };
+        let mut warnings = self.payloads.warnings();
+        warnings.extend(describe(
+            &self.bare_keys,
+            "has only a key, so it deletes that row",
+            "To confirm a deletion, add \"deleted\": true. For an empty document, add \"document_base64\": \"\".",
+        ));
+        warnings.extend(describe(
+            &self.null_documents,
+            "stores the document `null`",
+            "To delete the row instead, add \"deleted\": true.",
+        ));
+        warnings
     }
 
     /// Returns whether the file is CSV or TSV.
@@ -195,13 +266,15 @@ fn keyed_document(content: Vec<u8>, field: &str) -> anyhow::Result<Line> {
 mod tests {
     use super::*;
 
+    const DELETED: &str = "deleted";
+
     fn read(text: &str, key_field: Option<&str>) -> Result<Vec<(Bytes, Bytes)>, CliError> {
         let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         std::fs::write(&path, text).unwrap();
-        let file = InputFile::open(path.to_str().unwrap(), key_field)?;
+        let file = InputFile::open(path.to_str().unwrap(), key_field, false)?;
         let (mut lines, mut rows) = (file.lines()?, Vec::new());
         while let Some((_, Line::Row { row, .. })) = lines.next_line()? {
-            rows.push((row.key, row.document.unwrap()));
+            rows.push((row.key, row.document.unwrap_or_else(|| DELETED.into())));
         }
         Ok(rows)
     }
@@ -213,6 +286,26 @@ mod tests {
         assert_eq!(keys, ["1.10", "1e3", "007"]);
         assert!(read("{\"a\":1}", Some("id")).is_err());
         assert!(read("{}", Some("id")).is_err());
+    }
+
+    #[test]
+    fn only_a_bare_key_deletes_implicitly() {
+        for text in [r#"{"key":"a"}"#, r#"{"table":"t","key":"a"}"#, "table,key\nt,a\n"] {
+            assert_eq!(read(text, None).unwrap(), [("a".into(), DELETED.into())], "{text}");
+        }
+        for text in [
+            r#"{"key":"a","documnet":1}"#,
+            r#"{"key":"a","deleted":false}"#,
+            r#"{"key":"a","shape":1}"#,
+            r#"{"key":"a","document_base64":null}"#,
+            r#"{"key_base64":"YQ=="}"#,
+            r#"{"key":null}"#,
+            r#"[["t","a"]]"#,
+            "key,document\na,\n",
+        ] {
+            assert!(read(text, None).is_err(), "{text}");
+        }
+        assert_eq!(read(r#"{"key":"a"}"#, Some("key")).unwrap()[0].1, r#"{"key":"a"}"#);
     }
 
     #[test]

@@ -73,7 +73,11 @@ pub(super) async fn run(
     let environment = &remote.etcd(&arguments.etcd)?;
     match source {
         Source::File(path) => import_file(&path, arguments, admin, environment).await,
-        Source::Etcd { address, prefix } => import_etcd(&address, &prefix, arguments, admin, environment).await,
+        Source::Etcd { address, prefix } => {
+            let fallback = remote.etcd_fallback(&arguments.etcd)?;
+            let etcd = EtcdImport::connect(environment, fallback, &address, &prefix, arguments).await?;
+            import_etcd(etcd, arguments, admin, environment).await
+        }
     }
 }
 
@@ -84,7 +88,7 @@ async fn import_file(
     admin: &Admin,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let file = InputFile::open(path, arguments.key.as_deref())?;
+    let file = InputFile::open(path, arguments.key.as_deref(), arguments.import.prune)?;
     let selection = Selection::of(&file, arguments)?;
     let target = Target::prepare(admin, arguments, selection.tables(), selection.rules(), environment).await?;
     let pruner = Pruner::prepare(&target, selection.rules()).await?;
@@ -117,13 +121,11 @@ async fn import_file(
 }
 
 async fn import_etcd(
-    address: &str,
-    prefix: &str,
+    mut etcd: EtcdImport<'_>,
     arguments: &StartArguments,
     admin: &Admin,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let mut etcd = EtcdImport::connect(environment, address, prefix, arguments).await?;
     let Some(table) = arguments.tables.first() else {
         let remedy = "Specify the target table with --table.";
         return Err(CliError::usage("an import from etcd requires a table", remedy).into());

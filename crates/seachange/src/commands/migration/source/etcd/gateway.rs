@@ -20,6 +20,8 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// A client of one etcd member.
 pub(super) struct Gateway {
     http: Http,
+    /// A client that presents the cluster's client certificate. It is discarded when etcd first responds.
+    fallback: Option<Http>,
     environment: Environment,
     address: String,
     login: Option<Login>,
@@ -33,12 +35,16 @@ pub(super) struct Gateway {
 impl Gateway {
     pub fn new(
         environment: &Environment,
+        fallback: Option<Environment>,
         address: &str,
         login: Option<Login>,
         retry_time_max: Duration,
     ) -> anyhow::Result<Gateway> {
         let options = Options::new([address]).named("etcd").deadline(RESPONSE_TIME_MAX);
         Ok(Gateway {
+            fallback: fallback
+                .map(|fallback| Http::new(fallback, options.clone()))
+                .transpose()?,
             http: Http::new(environment.clone(), options)?,
             environment: environment.clone(),
             address: address.to_owned(),
@@ -53,7 +59,7 @@ impl Gateway {
     pub async fn call<T: DeserializeOwned>(&mut self, path: &str, body: &Value) -> Result<T, Failure> {
         let (start, mut is_waiting) = (self.environment.clock.now(), false);
         loop {
-            let result = self.call_once(path, body).await;
+            let result = self.call_with_fallback(path, body).await;
             let waited = self.environment.clock.now() - start;
             match (result, self.retry_time_max) {
                 (Err(Failure::Unavailable(_)), Some(max)) if waited < max => {}
@@ -66,6 +72,26 @@ impl Gateway {
             }
             self.environment.sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Sends a read request, and repeats it with the fallback if etcd seems unavailable. With TLS 1.3, a server that
+    /// requires a client certificate closes the connection after the handshake, which can look like any other reset.
+    async fn call_with_fallback<T: DeserializeOwned>(&mut self, path: &str, body: &Value) -> Result<T, Failure> {
+        let first = self.call_once(path, body).await;
+        let (Err(Failure::Unavailable(_)), Some(fallback)) = (&first, self.fallback.take()) else {
+            return first;
+        };
+        let anonymous = std::mem::replace(&mut self.http, fallback);
+        let second = self.call_once(path, body).await;
+        if matches!(second, Err(Failure::Unavailable(_))) {
+            self.fallback = Some(std::mem::replace(&mut self.http, anonymous));
+            return first;
+        }
+        output::progress(
+            "warning: etcd did not respond without a client certificate, so the import presents --certificate. To \
+             choose the certificate for etcd, use --etcd-certificate.",
+        );
+        second
     }
 
     /// Sends a read request. If etcd requires a new token, obtains one and repeats the request.

@@ -177,7 +177,7 @@ impl Failure {
             Failure::Unavailable(cause) => {
                 let what = format!("etcd is unavailable: {}", output::one_line(&cause));
                 let remedy = "Check etcd's address and --etcd-ca. If etcd requires a client certificate, pass it with \
-                              --etcd-certificate: --certificate applies only to the cluster.";
+                              --etcd-certificate.";
                 CliError::new(Exit::Unreachable, what, remedy).into()
             }
             Failure::Unauthenticated(cause) => failed(

@@ -73,15 +73,17 @@ struct KnownKey {
 }
 
 impl<'a> EtcdImport<'a> {
-    /// Checks that etcd is readable, and has a key with the prefix.
+    /// Checks that etcd is readable, and has a key with the prefix. `fallback` is used if etcd rejects the connections
+    /// of `environment`.
     pub async fn connect(
         environment: &'a Environment,
+        fallback: Option<Environment>,
         address: &str,
         prefix: &str,
         arguments: &'a StartArguments,
     ) -> anyhow::Result<EtcdImport<'a>> {
         let login = Login::of(arguments, address)?;
-        let mut gateway = Gateway::new(environment, address, login, retry_time(arguments))?;
+        let mut gateway = Gateway::new(environment, fallback, address, login, retry_time(arguments))?;
         let range = (to_base64(&first_key(prefix)), to_base64(&range_end(prefix.as_bytes())));
         let request = json!({"key": range.0, "range_end": range.1, "limit": 1, "keys_only": true});
         let page: Page = gateway.call(RANGE, &request).await.map_err(Failure::into_error)?;
