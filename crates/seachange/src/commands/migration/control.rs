@@ -50,9 +50,12 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
         admin.control_migration(id, &step).await?;
     }
     let was_stuck = show::is_stuck(&before);
-    // Release 0.2.0 does not wait for a problem other than a row, and scripts may rely on that for feed migrations.
-    let retries =
-        was_stuck || rescans || (before.engine == MigrationEngine::Journal && before.record.trouble.is_some());
+    // A request that ends a pause or changes the rate has succeeded even if the source is unavailable. Release 0.2.0
+    // never waits for the source, and scripts may rely on that for feed migrations.
+    let changes_setting = before.record.paused || arguments.rows_per_second.is_some();
+    let retries_source =
+        !changes_setting && before.engine == MigrationEngine::Journal && before.record.trouble.is_some();
+    let retries = was_stuck || rescans || retries_source;
     let has_result = |now: &MigrationDetails| {
         let is_blocked = now.record.trouble.is_some();
         let has_progress = !is_blocked && (!was_stuck || has_passed_stuck_rows(&before, now));

@@ -189,10 +189,10 @@ fn new_takeover(revert: RevertRecord, source: String, addresses: Vec<String>) ->
 }
 
 impl FinalizeArguments {
-    /// Finalizes the last takeover, and stops reverse replication. It can be repeated if the latter fails.
+    /// Finalizes the last takeover, and stops reverse replication. If the latter fails, it warns, and can be repeated.
     ///
     /// # Errors
-    /// Fails if a cluster rejects the request or does not respond.
+    /// Fails if the serving cluster rejects the request or does not respond.
     pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
         let takeover = match last_takeover(&admin, |stage| stage == Stage::Switched).await {
@@ -225,9 +225,10 @@ impl FinalizeArguments {
         };
         if let Some(error) = error {
             let (id, error) = (takeover.id, output::one_line(&error));
-            let what = format!("takeover {id} is finalized, but the reverse migrations were not stopped: {error}");
-            let remedy = format!("{remedy} If the other cluster is gone, run `seachange migrate finalize --force`.");
-            return Err(CliError::failed(what, remedy).into());
+            output::progress(format!(
+                "warning: takeover {id} is finalized, but the reverse migrations were not stopped: {error}\n  \
+                 {remedy} If the other cluster is gone, run `seachange migrate finalize --force`."
+            ));
         }
         show(&find_takeover(&admin, takeover.id).await?, &self.cluster)
     }

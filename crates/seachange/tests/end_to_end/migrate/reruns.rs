@@ -1,7 +1,5 @@
 //! Migrations that run again, resynchronize, or meet rows that the target wrote.
 
-use std::time::Duration;
-
 use client::{Admin, Http, HttpRequest, Options};
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
@@ -9,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::import;
 use crate::binary::{CommandLine, assert_mentions, cluster};
+use crate::wait::wait_until;
 
 const SET_ZONE: [&str; 4] = [
     "send",
@@ -64,15 +63,6 @@ impl Pair {
         let found = self.target.ok(&["query", "resources", "find", r#"{"id":"r0000"}"#]);
         serde_json::from_str::<Value>(&found).unwrap()["revision"].take()
     }
-}
-
-async fn wait_until(environment: &Environment, condition: impl AsyncFn() -> bool) {
-    let waited = environment::timeout(environment, Duration::from_secs(60), async {
-        while !condition().await {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    waited.await.expect("the condition did not become true");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,13 +262,19 @@ async fn restored_source_needs_confirmation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resume_fails_while_still_blocked() {
+async fn only_a_retry_fails_while_blocked() {
     let mut pair = Pair::new().await;
     let id = pair.target.json(&pair.start(&["--follow"]))["id"].to_string();
     pair.blue.kill(0).unwrap();
     let is_blocked = async || pair.target.json(&["migrate", "show", &id])["trouble"].is_string();
     wait_until(&pair.environment, is_blocked).await;
     assert_eq!(pair.target.run(&["migrate", "resume", &id]).code, 1);
+
+    let throttled = pair.target.json(&["migrate", "resume", &id, "--rows-per-second", "5"]);
+    assert_eq!(throttled["rows_per_second"], 5);
+    wait_until(&pair.environment, is_blocked).await;
+    pair.target.ok(&["migrate", "pause", &id]);
+    assert_eq!(pair.target.json(&["migrate", "resume", &id])["paused"], false);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,35 +2,23 @@
 
 use client::wire::{HealthCode, HealthSeverity, LineageRecord, RevertRequest, RevertStage};
 use client::{Admin, Options};
-use environment::{Environment, timeout};
+use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{BALANCE, POLL_INTERVAL, TRANSFER, assert_served_by, balance, ledgers};
+use super::{BALANCE, TRANSFER, assert_served_by, balance, ledgers};
 use crate::binary::CommandLine;
 use crate::signed::Certificates;
+use crate::wait::until_some;
 
-const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(90);
 
 pub(super) fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin {
     let admin = Admin::new(environment.clone(), Options::new(cluster.addresses()));
     admin.unwrap().here()
 }
 
-pub(super) async fn until<T>(environment: &Environment, what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
-    let found = timeout(environment, WAIT_MAX, async {
-        loop {
-            match attempt().await {
-                Some(value) => return value,
-                None => environment.sleep(POLL_INTERVAL * 10).await,
-            }
-        }
-    });
-    found.await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
-}
-
 async fn finding(cluster: &LocalCluster, environment: &Environment, code: HealthCode) -> HealthSeverity {
     let admin = admin(cluster, environment);
-    until(environment, &format!("{code:?}"), async || {
+    until_some(environment, &format!("{code:?}"), async || {
         let findings = admin.health().await.ok()?.findings;
         Some(findings.iter().find(|finding| finding.code == code)?.severity)
     })
@@ -64,17 +52,21 @@ async fn revert_and_finalize_survive_failures() {
     blue.restart(0).await.unwrap();
     green.restart(0).await.unwrap();
     let ended = async || new.lineage().await.ok()?.revert.filter(|it| it.stage.is_final());
-    let revert = until(&environment, "the revert", ended).await;
+    let revert = until_some(&environment, "the revert", ended).await;
     assert_eq!(revert.stage, RevertStage::Completed, "{revert:?}");
     assert_served_by(&at_green, &blue);
     assert_eq!(balance(&at_blue, "alan"), BALANCE + 1);
 
     green.kill(0).unwrap();
-    at_blue.fails(1, &["migrate", "finalize"]);
+    let finalized = at_blue.run(&["migrate", "finalize"]);
+    assert!(
+        finalized.code == 0 && finalized.err.contains("--force"),
+        "{finalized:?}"
+    );
     finding(&blue, &environment, HealthCode::FinalizeIncomplete).await;
     green.restart(0).await.unwrap();
     let is_done = |lineage: &LineageRecord| lineage.related.iter().all(|it| !it.cleanup_pending);
-    until(&environment, "the cleanup", async || {
+    until_some(&environment, "the cleanup", async || {
         old.lineage().await.ok().filter(is_done)
     })
     .await;
@@ -105,7 +97,7 @@ async fn restored_predecessor_is_a_split_brain() {
     }
     at_green.ok(&["migrate", "forget", &original]);
     let new = admin(&green, &environment);
-    until(&environment, "health", async || {
+    until_some(&environment, "health", async || {
         new.health().await.ok().filter(|it| it.ok)
     })
     .await;
