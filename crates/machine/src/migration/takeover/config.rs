@@ -27,6 +27,29 @@ impl ActiveConfig {
             (own, other) => own == other,
         }
     }
+
+    /// Returns whether a collection has the source's rules, except that it may add a schema or retain more versions.
+    #[must_use]
+    pub fn includes_rules(&self, collection: &str, source: Option<&Value>) -> bool {
+        let Some(own) = self.get(collection) else {
+            return source.is_none();
+        };
+        let mut expected = source.and_then(Value::as_object).cloned().unwrap_or_default();
+        if let Some(schema) = own.get("schema") {
+            expected.entry("schema").or_insert_with(|| schema.clone());
+        }
+        let limits = ["versions", "versions_for_ms"];
+        let has_history = limits.iter().any(|limit| expected.contains_key(*limit));
+        for limit in limits {
+            // If the source has only the other limit, this one would delete versions that the source retains.
+            let theirs = expected.get(limit).and_then(Value::as_u64);
+            let retains_all = |ours: &u64| theirs.map_or(!has_history, |theirs| *ours >= theirs);
+            if let Some(ours) = own.get(limit).and_then(Value::as_u64).filter(retains_all) {
+                expected.insert(limit.to_owned(), ours.into());
+            }
+        }
+        self.matches(collection, Some(&Value::Object(expected)))
+    }
 }
 
 fn is_equal(one: &Value, other: &Value) -> bool {

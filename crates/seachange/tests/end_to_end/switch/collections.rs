@@ -1,12 +1,14 @@
 //! Changes of the source's collections and applications during a migration.
 
+use client::wire::TakeoverFindingStatus as Status;
 use client::{Admin, Http, HttpRequest, Options};
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use super::conclusion::until;
-use super::{POLL_INTERVAL, ledgers, put};
+use super::verification::{dry_run, findings};
+use super::{ledgers, put};
 use crate::binary::{CommandLine, cluster};
+use crate::wait::{until_some, wait_until};
 
 /// Two clusters with an HTTP client each. The first has the collections `books` and `notes`.
 pub async fn clusters() -> [(LocalCluster, Http); 2] {
@@ -63,11 +65,7 @@ async fn different_rules_block_the_switch() {
     ]);
     let switch = ["migrate", "switch", "--from", from];
     let unique = json!({"indexes": [{"name": "title", "fields": ["title"], "unique": true}]});
-    for rules in [
-        unique,
-        json!({}),
-        json!({"schema": {"maximum": 0.123_456_789_012_345_68}}),
-    ] {
+    for rules in [unique, json!({"schema": {"maximum": 0.123_456_789_012_345_68}})] {
         put(&old, "books", rules.clone()).await.unwrap();
         let refusal = line.fails(1, &switch);
         assert!(
@@ -82,6 +80,41 @@ async fn different_rules_block_the_switch() {
     line.ok(&["migrate", "revert"]);
     let books: Value = old.get_json("/v1/collections/books").await.unwrap();
     assert_eq!(books["rules"], json!({"versions": 3}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn additional_rules_only_warn() {
+    let [(blue, old), (green, new)] = clusters().await;
+    let line = CommandLine::of(&green);
+    let from = &blue.addresses()[0];
+    put(&old, "books", json!({"versions": 2})).await.unwrap();
+    line.ok(&[
+        "migrate",
+        "start",
+        "--from",
+        from,
+        "--app",
+        "documents",
+        "--follow",
+        "--no-events",
+    ]);
+    let switch = ["migrate", "switch", "--from", from];
+    let expected = [("collection_rules", "documents.books", None)];
+    for lossy in [
+        json!({}),
+        json!({"versions": 1}),
+        json!({"versions": 2, "versions_for_ms": 86_400_000}),
+    ] {
+        put(&new, "books", lossy).await.unwrap();
+        assert_eq!(findings(&dry_run(&line, 1, &switch), Status::Blocked), expected);
+    }
+    let unique = json!({"name": "title", "fields": ["title"], "unique": true});
+    let rules = json!({"versions": 3, "schema": {"type": "object"}, "indexes": [unique]});
+    put(&new, "books", rules.clone()).await.unwrap();
+    assert!(findings(&dry_run(&line, 0, &switch), Status::Warning).contains(&expected[0]));
+    line.ok(&switch);
+    let books: Value = new.get_json("/v1/collections/books").await.unwrap();
+    assert_eq!(books["rules"], rules);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,7 +139,7 @@ async fn removed_unique_index_does_not_block() {
         let target = Admin::new(environment.clone(), Options::new(target.addresses()));
         let (target, path) = (target.unwrap().here(), format!("/v1/collections/{name}/documents/b"));
         let copied = async || target.http().get_json::<Value>(&path).await.ok();
-        until(&environment, "the duplicate", copied).await;
+        until_some(&environment, "the duplicate", copied).await;
         line.ok(step);
     }
 }
@@ -119,9 +152,10 @@ async fn pending_upgrade_blocks_the_switch() {
     let next = crate::binary::app("ledger-2").display().to_string();
     let upgrade = there.follow(&["app", "upgrade", "ledger", &next, "--rehearse", "1000000"]);
     let admin = Admin::new(environment.clone(), Options::new(blue.addresses())).unwrap();
-    while admin.app("ledger").await.unwrap().change.is_none() {
-        environment.sleep(POLL_INTERVAL).await;
-    }
+    wait_until(&environment, async || {
+        admin.app("ledger").await.unwrap().change.is_some()
+    })
+    .await;
     upgrade.kill();
     let refusal = here.fails(1, &["migrate", "switch", "--from", from]);
     let running = format!("change {} of ledger", there.last_change().id);

@@ -137,7 +137,10 @@ fn different_rules(
     if !has_table(source, from) {
         return None;
     }
-    let mut differences = index_differences(catalog, to, source.indexes.get(from).map_or(&[], Vec::as_slice));
+    let IndexDifferences { missing, additional } =
+        index_differences(catalog, to, source.indexes.get(from).map_or(&[], Vec::as_slice));
+    let only_adds = missing.is_empty() && config.includes_rules(to, source.config.get(from));
+    let mut differences = [missing, additional].concat();
     if !config.matches(to, source.config.get(from)) {
         differences.push("set the source's schema, version retention and expiry rule".to_owned());
     }
@@ -151,6 +154,12 @@ fn different_rules(
     let (status, message) = if is_copied && !assessment.is_planned && !assessment.excludes(&name) {
         let message = format!("the switch changes the rules of collection {to}: {differences}");
         (FindingStatus::Change, message)
+    } else if only_adds && !is_copied && !assessment.excludes(&name) {
+        let message = format!(
+            "collection {to} has additional rules at the destination, which may reject writes that the source accepts, \
+             or retain more versions. If that is not intended, change them at the destination: {differences}"
+        );
+        (FindingStatus::Warning, message)
     } else {
         let message = format!(
             "the rules of collection {from} differ between the clusters. If they changed during the switch, try again. If the \
@@ -161,8 +170,15 @@ fn different_rules(
     Some(Finding::new("collection_rules", status, name, message))
 }
 
-/// Describes the changes after which a collection has all of the source's indexes, and no additional unique index.
-fn index_differences(catalog: &Catalog, collection: &str, source: &[IndexSpec]) -> Vec<String> {
+/// Descriptions of the changes that give a collection the source's indexes.
+struct IndexDifferences {
+    /// The changes for the source's indexes that this cluster lacks or defines differently.
+    missing: Vec<String>,
+    /// The changes for the unique indexes that only this cluster has.
+    additional: Vec<String>,
+}
+
+fn index_differences(catalog: &Catalog, collection: &str, source: &[IndexSpec]) -> IndexDifferences {
     let active = catalog.active_version(DOCUMENTS);
     let contract = active.and_then(|active| catalog.contract(DOCUMENTS, active.manifest.version));
     let own = contract.into_iter().flat_map(|contract| &contract.indexes);
@@ -182,5 +198,8 @@ fn index_differences(catalog: &Catalog, collection: &str, source: &[IndexSpec]) 
         .iter()
         .filter(|own| own.unique && source.iter().all(|index| index.name != own.name));
     let additional = additional.map(|own| format!("remove the unique index {}", own.name));
-    missing.chain(additional).collect()
+    IndexDifferences {
+        missing: missing.collect(),
+        additional: additional.collect(),
+    }
 }
