@@ -33,7 +33,7 @@ pub struct Certificate {
     pub groups: BTreeSet<String>,
     /// The host names and IP addresses for which the certificate is valid.
     pub hosts: Vec<String>,
-    /// The SPIFFE ID, if that is the certificate's only URI. It can identify a node, and does not affect `name`.
+    /// The SPIFFE ID, if the certificate has an unambiguous one. It can identify a node, and does not affect `name`.
     pub spiffe_id: Option<String>,
     /// The issuer's common name.
     pub issuer: String,
@@ -67,15 +67,15 @@ impl Certificate {
         let names = names.iter().flat_map(|names| &names.value.general_names);
         let validity = parsed.validity();
         let ms = |seconds: i64| u64::try_from(seconds).unwrap_or_default().saturating_mul(1000);
+        let common = common_name(parsed.subject());
+        let alternative = names.clone().find_map(other_name).filter(|_| common.is_empty());
+        let spiffe_id = spiffe_id(names.clone(), alternative.as_deref());
         Ok(Certificate {
-            name: match common_name(parsed.subject()) {
-                name if name.is_empty() => names.clone().find_map(other_name).unwrap_or_default(),
-                name => name,
-            },
+            name: alternative.unwrap_or(common),
             groups: organisations(parsed.subject())
                 .chain(names.clone().filter_map(group))
                 .collect(),
-            spiffe_id: spiffe_id(names.clone()),
+            spiffe_id,
             hosts: names.filter_map(host).collect(),
             issuer: common_name(parsed.issuer()),
             begins_ms: ms(validity.not_before.timestamp()),
@@ -121,10 +121,15 @@ fn other_name(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Returns the SPIFFE ID of an X.509-SVID, which must have exactly one URI.
-fn spiffe_id<'a, 'der: 'a>(names: impl Iterator<Item = &'a GeneralName<'der>>) -> Option<String> {
+/// Returns the SPIFFE ID of an X.509-SVID, which must have exactly one URI. URIs of other schemes are tolerated if the ID
+/// is also the certificate's `principal`, because release 0.2.0 identified such nodes by it.
+fn spiffe_id<'a, 'der: 'a>(
+    names: impl Iterator<Item = &'a GeneralName<'der>>,
+    principal: Option<&str>,
+) -> Option<String> {
+    let is_spiffe = |uri: &str| uri.to_ascii_lowercase().starts_with(SPIFFE_SCHEME);
     let mut uris = names.filter_map(|name| match name {
-        GeneralName::URI(uri) => Some(*uri),
+        GeneralName::URI(uri) if is_spiffe(uri) || !principal.is_some_and(is_spiffe) => Some(*uri),
         _ => None,
     });
     let uri = uris.next().filter(|_| uris.next().is_none())?;

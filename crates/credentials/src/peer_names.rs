@@ -50,12 +50,19 @@ impl PeerNames {
 fn is_named_by(pattern: &str, certificate: &Certificate) -> bool {
     let lowercase = pattern.to_ascii_lowercase();
     if lowercase.starts_with(SPIFFE_SCHEME) {
-        // The path of a SPIFFE ID is case-sensitive.
-        return certificate.spiffe_id.as_ref().is_some_and(|id| matches(pattern, id));
+        let is_match =
+            |id: &String| matches(pattern, id) || matches(&fold_trust_domain(pattern), &fold_trust_domain(id));
+        return certificate.spiffe_id.as_ref().is_some_and(is_match);
     }
     certificate
         .names()
         .any(|name| matches(&lowercase, &name.to_ascii_lowercase()))
+}
+
+/// Converts the scheme and the trust domain of a SPIFFE ID to lower case. Only its path is case-sensitive.
+fn fold_trust_domain(id: &str) -> String {
+    let (domain, path) = id.split_at(id.match_indices('/').nth(2).map_or(id.len(), |(at, _)| at));
+    domain.to_ascii_lowercase() + path
 }
 
 fn matches(pattern: &str, name: &str) -> bool {

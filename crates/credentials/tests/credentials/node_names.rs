@@ -17,11 +17,15 @@ fn certificate(common_name: Option<&str>, uris: &[&str], host: &str) -> Certific
 }
 
 #[test]
-fn spiffe_id_must_be_the_only_uri() {
+fn spiffe_id_must_be_unambiguous() {
     let names = PeerNames::read("spiffe://example.org/sea/*");
     for (common_name, uris, is_node) in [
         (Some("a.example"), &[ID][..], true),
         (None, &[ID], true),
+        (None, &[ID, "urn:seachange:group:nodes", "https://a.example"], true),
+        (None, &["spiffe://Example.org/sea/a"], true),
+        (None, &["https://a.example", ID], false),
+        (None, &[ID, "SPIFFE://example.org/web"], false),
         (None, &[ID, "spiffe://example.org/web"], false),
         (Some("a.example"), &["https://a.example", ID], false),
         (Some(ID), &[], false),
@@ -33,6 +37,21 @@ fn spiffe_id_must_be_the_only_uri() {
         assert_eq!(names.admit(&certificate).is_ok(), is_node, "{certificate:?}");
         assert_eq!(certificate.name, common_name.unwrap_or_else(|| uris[0]));
     }
+}
+
+#[test]
+fn only_the_spiffe_path_is_case_sensitive() {
+    let certificate = certificate(None, &[ID], "a.example");
+    assert!(
+        PeerNames::read("SPIFFE://Example.ORG/sea/*")
+            .admit(&certificate)
+            .is_ok()
+    );
+    assert!(
+        PeerNames::read("spiffe://example.org/SEA/*")
+            .admit(&certificate)
+            .is_err()
+    );
 }
 
 #[test]
