@@ -106,7 +106,7 @@ pub(super) async fn dry_run(api: Api, request: Request) -> Result<Json<MembersOu
 /// Transfer leadership to a member, or drain it
 ///
 /// Set exactly one of `lead` and `drained`. `GET /v1/members` shows whether the transfer succeeded. A drain is rejected
-/// if the remaining healthy, undrained voters would not form a quorum.
+/// if the remaining healthy, undrained voters would not form a quorum, except in a healthy cluster of one or two voters.
 #[utoipa::path(
     post, path = "/v1/members/{member}", tag = "cluster", operation_id = "note_member",
     params(("member" = String, Path, description = "The member's name or id.", example = "b")),

@@ -1,4 +1,7 @@
 //! The leader's check that the quorum survives when a drained member is stopped.
+//!
+//! A healthy cluster of one or two voters is exempt. It cannot be maintained without an outage, and a drain still moves
+//! leadership and clients away first.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +32,12 @@ fn evaluate(catalog: &Catalog, node: NodeId, healthy: &BTreeSet<NodeId>) -> Opti
         Some(_) | None => vec![&catalog.voters],
     };
     let remains = |voter: NodeId| voter != node && healthy.contains(&voter) && !catalog.is_drained(voter);
+    if let [voters] = quorums[..]
+        && voters.len() <= 2
+        && voters.iter().all(|voter| *voter == node || remains(*voter))
+    {
+        return None;
+    }
     let mut affected = quorums.into_iter().filter(|voters| voters.contains(&node));
     let voters = affected.find(|voters| may_fail([*voters], remains).is_none())?;
     let missing = voters.iter().filter(|voter| **voter != node && !remains(**voter));
@@ -43,7 +52,7 @@ fn evaluate(catalog: &Catalog, node: NodeId, healthy: &BTreeSet<NodeId>) -> Opti
         })
         .collect();
     let advice = if missing.is_empty() {
-        "Add voters first; stopping it now causes an outage".to_owned()
+        "Wait until the membership change has finished".to_owned()
     } else {
         format!("Restore the other voters first: {}", missing.join(", "))
     };
@@ -78,14 +87,18 @@ mod tests {
     }
 
     #[test]
+    fn healthy_small_cluster_can_be_drained() {
+        assert!(may_drain(1, 1, &[], &[]) && may_drain(2, 1, &[], &[]));
+        assert!(!may_drain(2, 1, &[2], &[]) && !may_drain(2, 1, &[], &[2]));
+    }
+
+    #[test]
     fn drain_requires_a_remaining_majority() {
         assert!(may_drain(3, 2, &[], &[]));
         assert!(!may_drain(3, 2, &[3], &[]));
         assert!(!may_drain(3, 2, &[], &[3]));
         assert!(may_drain(3, 3, &[3], &[]), "it is down already");
         assert!(may_drain(3, 3, &[], &[3]), "the request is repeated");
-        assert!(!may_drain(1, 1, &[], &[]));
-        assert!(!may_drain(2, 1, &[], &[]));
         assert!(may_drain(5, 1, &[5], &[5]), "a voter is counted once");
         assert!(!may_drain(5, 1, &[4], &[5]));
         assert!(may_drain(1, 2, &[], &[]), "a learner is not part of any quorum");

@@ -1,11 +1,10 @@
 //! Removing and replacing members with the CLI.
 
-use std::process::{Command, Stdio};
-use std::time::Duration;
-
 use client::wire::Member;
 
-use crate::binary::{CommandLine, app, assert_mentions, cluster, program};
+use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::served::NodeProcess;
+use crate::wait::until_some;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_lost_member_restores_health() {
@@ -26,17 +25,12 @@ async fn removing_lost_member_restores_health() {
     assert_eq!(line.json(&["status"])["may_fail"], 0);
     assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
     // The leader considers the node alive until it has missed several heartbeats.
-    let removed = environment::timeout(&environment, Duration::from_secs(60), async {
-        loop {
-            let result = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
-            if result.code == 0 {
-                return result.out;
-            }
-            assert!(result.err.contains("members_degrade"), "{result:?}");
-            environment.sleep(Duration::from_millis(100)).await;
-        }
-    });
-    let removed = removed.await.unwrap();
+    let removed = until_some(&environment, "the removal", async || {
+        let result = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
+        assert!(result.code == 0 || result.err.contains("members_degrade"), "{result:?}");
+        (result.code == 0).then_some(result.out)
+    })
+    .await;
     assert_mentions(&removed, &["a, b, c to a, b", "finalized"]);
     assert!(!line.ok(&["members", "list"]).contains(" c "));
     line.ok(&["status", "--check"]);
@@ -44,6 +38,10 @@ async fn removing_lost_member_restores_health() {
     assert!(list.contains(r#""kind":"members""#), "{list}");
     // Changes no longer wait for the removed member.
     line.ok(&["app", "upgrade", "ledger", &app("ledger-2").display().to_string()]);
+    // One of two voters can be drained, although the quorum needs it.
+    let drained = line.run(&["members", "drain", "b"]);
+    assert!(drained.code == 0 && drained.err.contains("no quorum"), "{drained:?}");
+    line.error(1, "change_refused", &["members", "drain", "a"]);
     cluster.stop().await;
 }
 
@@ -110,17 +108,7 @@ async fn member_commands_print_json() {
     let mut add = line.follow(&["members", "add", "c", "--json"]);
     add.until_error("--join");
     let data = tempfile::tempdir().unwrap();
-    let mut node = Command::new(program());
-    node.args(["serve", "--name", "c", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
-    node.args(["--until-stdin-ends", "--log-segment-bytes", "8388608"]);
-    node.args(["--join", cluster.nodes()[0].peer(), "--data"])
-        .arg(data.path());
-    let mut node = node
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+    let _node = NodeProcess::start(data.path(), "c", Some(cluster.nodes()[0].peer()));
     let added: Member = serde_json::from_str(&add.ended().out).unwrap();
     assert!(added.name == "c" && added.voter, "{added:?}");
     // The installation is committed after the entry that made the node a voter.
@@ -131,8 +119,6 @@ async fn member_commands_print_json() {
     let drained = member(&["drain", "b"]);
     assert!(drained.name == "b" && drained.drained && !drained.leader, "{drained:?}");
     assert!(!member(&["drain", "b", "--cancel"]).drained);
-    node.kill().unwrap();
-    node.wait().unwrap();
     cluster.stop().await;
 }
 
@@ -174,4 +160,12 @@ async fn cluster_recovers_from_one_of_three() {
     assert!(total.contains("\"balance\":10"), "{total}");
     line.ok(&["status", "--check"]);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_voter_stays_ready_after_drain_fails() {
+    let (cluster, _) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.error(1, "change_refused", &["members", "drain", "a"]);
+    line.ok(&["status", "--check"]);
 }

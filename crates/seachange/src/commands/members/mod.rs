@@ -70,7 +70,7 @@ pub enum Command {
         cluster: ClusterFlags,
     },
     /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Rejected if the quorum
-    /// needs it
+    /// needs it because another voter is unavailable or drained
     #[command(after_help = "Example:\n  seachange members drain b")]
     Drain(DrainArguments),
 }
@@ -388,6 +388,15 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
         ..member.clone()
     };
     let before = admin.members().await?.members;
+    let voters = before.iter().filter(|member| member.voter).count();
+    if drained && voters == 1 && find_member(&before, name).is_ok_and(|member| member.voter) {
+        let what = format!("cannot drain {name}: no other voter can take over as leader (members_degrade)");
+        let error = CliError::failed(
+            what,
+            "Add voters first, or stop it without a drain, which causes an outage.",
+        );
+        return Err(error.with_code("change_refused").into());
+    }
     set_drained(drained).await?;
     if arguments.cancel {
         let member = updated(find_member(&before, name)?);
@@ -397,7 +406,12 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
         let list = admin.members().await?;
         let member = find_member(&list.members, name)?;
         if list.leader.is_some() && !member.leader {
-            let message = if leader_checks_quorum(&before) {
+            let message = if member.voter && voters == 2 {
+                output::progress(format!(
+                    "warning: the cluster has only two voters, so it has no quorum while {name} is stopped."
+                ));
+                format!("{name} is drained")
+            } else if leader_checks_quorum(&before) {
                 format!("{name} can be stopped; it serves again after it restarts")
             } else {
                 output::progress(
