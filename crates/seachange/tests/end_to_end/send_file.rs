@@ -3,7 +3,6 @@
 
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
@@ -11,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, CommandOutput, assert_mentions, cluster, program, run};
 use crate::tables::package;
+use crate::wait::wait_until;
 
 /// Number of accounts in the file. Opening an account twice is refused.
 const ACCOUNTS: usize = 30_000;
@@ -48,12 +48,10 @@ async fn until_busy(cluster: &LocalCluster, environment: &Environment, child: &m
             .unwrap_or(0)
     };
     let before = committed().await;
-    let busy = environment::timeout(environment, Duration::from_secs(60), async {
-        while child.try_wait().unwrap().is_none() && committed().await < before + entries {
-            environment.sleep(Duration::from_millis(5)).await;
-        }
-    });
-    assert!(busy.await.is_ok(), "nothing was sent");
+    wait_until(environment, async || {
+        child.try_wait().unwrap().is_some() || committed().await >= before + entries
+    })
+    .await;
 }
 
 /// The result of a run, and the flags with which the next run resumes.
@@ -242,7 +240,7 @@ fn install_with_schema(line: &CommandLine) {
         )
     });
     let schema = json!({"type": "object", "required": ["id", "owner", "balance"], "properties": {
-        "id": {"type": "string"}, "owner": {"type": "string"}, "balance": {"type": "integer"},
+        "id": {"type": "string"}, "owner": {"type": "string"}, "balance": {"type": "integer", "maximum": 5000},
     }});
     std::fs::write(package.path().join("open.json"), schema.to_string()).unwrap();
     line.ok(&["app", "install", &package.path().display().to_string()]);
@@ -283,6 +281,14 @@ async fn invalid_rows_are_reported_and_not_sent() {
     let second = run(sending(&cluster, &file, &[]).args(["--lines", "7", "--decimal-mark", "comma"]));
     assert_eq!(second.code, 0, "{second:?}");
     assert_mentions(&line.ok(&["get", "ledger", "accounts", "b"]), &["1200"]);
+
+    // The application accepts more than its schema declares.
+    let large = file_of(b"id,owner,balance\nd,Di,5001\n");
+    let strict = ended(run(sending(&cluster, &large, &[]).arg("--strict")));
+    assert_eq!((strict.output.code, &strict.summary["applied"]), (1, &json!(0)));
+    let lenient = ended(run(&mut sending(&cluster, &large, &[])));
+    assert_eq!((lenient.output.code, &lenient.summary["applied"]), (0, &json!(1)));
+    assert_mentions(&lenient.summary["warnings"].to_string(), &["5001", "--strict"]);
 
     // The schema requires an object, so an array on one line is a list of payloads.
     let array = file_of(br#"[{"id":"x","owner":"X","balance":1},{"id":"y","owner":"Y","balance":2}]"#);

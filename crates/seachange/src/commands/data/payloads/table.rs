@@ -52,6 +52,7 @@ struct Warnings {
     uncertain_header: Option<String>,
     dropped_cell: Option<String>,
     ambiguous_number: Option<String>,
+    violation: Option<String>,
     totals: Option<String>,
 }
 
@@ -120,6 +121,7 @@ impl Table {
             &warnings.uncertain_header,
             &warnings.dropped_cell,
             &warnings.ambiguous_number,
+            &warnings.violation,
             &warnings.totals,
         ];
         all.into_iter().flatten().cloned().collect()
@@ -184,7 +186,9 @@ impl Table {
                     excerpt(cell)
                 )));
             };
-            if read.is_err() && self.accepts_ambiguous_numbers {
+            // In a column without a type, `1,200` stays a string, which preserves both meanings.
+            let stays_text = || self.types.is_lenient() && column.kinds == Kinds::default() && cell.contains(',');
+            if read.is_err() && (self.accepts_ambiguous_numbers || stays_text()) {
                 read = column.kinds.read(cell, Notation::PLAIN);
                 self.warnings.ambiguous_number.get_or_insert_with(|| {
                     let cell = excerpt(cell);
@@ -206,10 +210,20 @@ impl Table {
         if object.len() > COMMAND_BYTES_MAX {
             return Err(InvalidPayload::TooLarge);
         }
-        match self.types.check(&object, &self.text_fields) {
-            Ok(()) => Ok(object.into_bytes()),
-            Err(violation) => Err(invalid(self.describe(&violation, row))),
+        self.check_schema(&object, line, row).map_err(invalid)?;
+        Ok(object.into_bytes())
+    }
+
+    fn check_schema(&mut self, object: &str, line: u64, row: &StringRecord) -> Result<(), String> {
+        let checked = self.types.check(object, &self.text_fields);
+        let tolerated = checked.map_err(|violation| self.describe(&violation, row))?;
+        if let Some(violation) = tolerated.filter(|_| self.warnings.violation.is_none()) {
+            let reason = self.describe(&violation, row);
+            self.warnings.violation = Some(format!(
+                "line {line}: {reason}. The application decides about such rows; to skip them, add --strict"
+            ));
         }
+        Ok(())
     }
 
     fn describe(&self, violation: &Violation, row: &StringRecord) -> String {
@@ -235,7 +249,11 @@ fn check_header(titles: &[String], fields: &[String], line: u64, expected: &Read
         format!("Its columns are {}.", named.collect::<Vec<_>>().join(", "))
     };
     let missing = expected.types.missing(fields);
-    if !missing.is_empty() {
+    // An unknown column may be the missing one under another name, whose values the application would drop.
+    let has_unknown = fields
+        .iter()
+        .any(|field| !field.is_empty() && !expected.types.has_field(field));
+    if !missing.is_empty() && (has_unknown || !expected.types.is_lenient()) {
         let missing: Vec<String> = missing.iter().map(|field| format!("{field:?}")).collect();
         let missing = missing.join(", ");
         let what = format!("its header, on line {line}, lacks columns that the schema requires: {missing}");
@@ -358,6 +376,28 @@ mod tests {
             13 {"id":"g","balance":1234567}
             14 ! column "balance": "2,5" does not fit the schema, which requires an integer"#]]
         .assert_eq(&rows.join("\n"));
+    }
+
+    #[test]
+    fn lenient_types_reject_only_misread_rows() {
+        let mut options = accounts();
+        options.types = options.types.lenient();
+        let text = "id;balance;kind;note\na;-1;;\nb;;coin;1,200\nc;n/a;;\nd;1,200;;\ne;1;;1.200\nf;-1.5;;\n";
+        let mut rows = read_as(text.as_bytes(), &options).unwrap().1;
+        rows.retain(|row| !row.contains(" ! "));
+        assert_eq!(
+            rows,
+            [
+                r#"2 {"id":"a","balance":-1}"#,
+                r#"3 {"id":"b","kind":"coin","note":"1,200"}"#
+            ]
+        );
+        assert_eq!(warnings(text, &options).len(), 2);
+
+        let without_balance = "id,kind\na,cash\n";
+        assert!(warnings(without_balance, &options)[0].contains("balance"));
+        assert!(read_as(without_balance.as_bytes(), &accounts()).is_err());
+        assert!(read_as(b"id,kind,amount\na,cash,1\n", &options).is_err());
     }
 
     #[test]

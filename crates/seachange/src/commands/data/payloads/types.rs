@@ -23,6 +23,7 @@ pub struct Types {
     may_be_empty: BTreeSet<String>,
     /// Whether the payloads are documents, which follow the conventions in [`super::documents`].
     is_collection: bool,
+    is_lenient: bool,
 }
 
 impl Types {
@@ -62,6 +63,20 @@ impl Types {
             is_collection: true,
             ..schema.map_or_else(Types::default, Types::of_schema)
         }
+    }
+
+    /// Returns these types, such that a row is invalid only if it may have been misread. Other violations cause a warning,
+    /// because an application can accept more than its schema declares.
+    #[must_use]
+    pub fn lenient(self) -> Types {
+        Types {
+            is_lenient: true,
+            ..self
+        }
+    }
+
+    pub(super) fn is_lenient(&self) -> bool {
+        self.is_lenient
     }
 
     pub(super) fn is_collection(&self) -> bool {
@@ -151,18 +166,24 @@ impl Types {
             .collect()
     }
 
-    /// Checks a JSON object against the schema. The fields in `exempt` may have any value.
-    pub(super) fn check(&self, object: &str, exempt: &[String]) -> Result<(), Violation> {
+    /// Checks a JSON object against the schema, and returns a violation that is [tolerated](Types::lenient), if any. The
+    /// fields in `exempt` may have any value.
+    pub(super) fn check(&self, object: &str, exempt: &[String]) -> Result<Option<Violation>, Violation> {
         if self.schema.is_null() {
-            return Ok(());
+            return Ok(None);
         }
         // An object fails to parse only if a cell is nested too deeply. The application decides in that case.
-        json::parse(object).map_or(Ok(()), |value| {
-            if self.is_collection && value.get(DOCUMENT).is_some() {
-                return Ok(());
-            }
-            Validator::new(&self.schema).check(&self.schema, &value, exempt, 0)
-        })
+        let Ok(value) = json::parse(object) else {
+            return Ok(None);
+        };
+        if self.is_collection && value.get(DOCUMENT).is_some() {
+            return Ok(None);
+        }
+        let check = |mut validator: Validator<'_>| validator.check(&self.schema, &value, exempt, 0);
+        match check(Validator::new(&self.schema)) {
+            Err(violation) if self.is_lenient => check(Validator::of_types(&self.schema)).map(|()| Some(violation)),
+            result => result.map(|()| None),
+        }
     }
 }
 

@@ -44,11 +44,25 @@ impl Violation {
 pub(super) struct Validator<'s> {
     root: &'s Value,
     left: usize,
+    /// Whether the choices, bounds and required fields are checked in addition to the types.
+    checks_values: bool,
 }
 
 impl<'s> Validator<'s> {
     pub(super) fn new(root: &'s Value) -> Validator<'s> {
-        Validator { root, left: PARTS_MAX }
+        Validator {
+            root,
+            left: PARTS_MAX,
+            checks_values: true,
+        }
+    }
+
+    /// Returns a validator that checks only the keyword `type`.
+    pub(super) fn of_types(root: &'s Value) -> Validator<'s> {
+        Validator {
+            checks_values: false,
+            ..Validator::new(root)
+        }
     }
 
     /// Checks a value against a part of the schema. If it is an object, its members in `exempt` may have any value.
@@ -64,15 +78,13 @@ impl<'s> Validator<'s> {
         }
         self.left -= 1;
         check_type(schema, value)?;
-        check_choices(schema, value)?;
+        if self.checks_values {
+            check_value(schema, value)?;
+        }
         match value {
-            Value::Number(number) => check_bounds(schema, number)?,
-            Value::String(text) => {
-                check_length(schema, ["minLength", "maxLength"], text.chars().count(), "characters")?
-            }
             Value::Array(items) => self.check_items(schema, items, depth)?,
             Value::Object(members) => self.check_members(schema, members, exempt, depth)?,
-            Value::Null | Value::Bool(_) => {}
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
         let parts = schema["allOf"].as_array().into_iter().flatten();
         for part in resolve_ref(self.root, schema).into_iter().chain(parts) {
@@ -104,7 +116,6 @@ impl<'s> Validator<'s> {
     }
 
     fn check_items(&mut self, schema: &Value, items: &[Value], depth: usize) -> Result<(), Violation> {
-        check_length(schema, ["minItems", "maxItems"], items.len(), "items")?;
         for (at, item) in items.iter().enumerate() {
             let part = schema["prefixItems"].get(at).unwrap_or(&schema["items"]);
             self.check(part, item, &[], depth + 1)
@@ -131,7 +142,7 @@ impl<'s> Validator<'s> {
             }
         }
         let is_present = |name: &Value| name.as_str().is_some_and(|name| members.contains_key(name));
-        if !schema["required"].as_array().into_iter().flatten().all(is_present) {
+        if self.checks_values && !schema["required"].as_array().into_iter().flatten().all(is_present) {
             let required = self.required(schema, depth).into_iter();
             let missing = required.filter(|name| !members.contains_key(*name));
             violations.extend(missing.map(|name| Violation::new("a value").within(name)));
@@ -228,6 +239,16 @@ fn compare(one: &Number, other: &Number) -> Option<Ordering> {
     match one.as_i128().zip(other.as_i128()) {
         Some((one, other)) => Some(one.cmp(&other)),
         None => one.as_f64()?.partial_cmp(&other.as_f64()?),
+    }
+}
+
+fn check_value(schema: &Value, value: &Value) -> Result<(), Violation> {
+    check_choices(schema, value)?;
+    match value {
+        Value::Number(number) => check_bounds(schema, number),
+        Value::String(text) => check_length(schema, ["minLength", "maxLength"], text.chars().count(), "characters"),
+        Value::Array(items) => check_length(schema, ["minItems", "maxItems"], items.len(), "items"),
+        Value::Null | Value::Bool(_) | Value::Object(_) => Ok(()),
     }
 }
 

@@ -99,10 +99,11 @@ async fn begin(
     environment: &Environment,
 ) -> anyhow::Result<Reading> {
     let (file, bytes_total) = reading::open(path)?;
+    let types = types(arguments, environment).await?;
     let expected = ReadOptions {
         format: arguments.format,
         text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
-        types: types(arguments, environment).await?,
+        types: if arguments.strict { types } else { types.lenient() },
         header_line: arguments.header_line,
         decimal_mark: arguments.decimal_mark,
         has_table_name: has_table_extension(path),

@@ -66,6 +66,9 @@ pub struct Arguments {
     /// Read the file as if the command had no schema
     #[arg(long, requires = "file")]
     pub ignore_schema: bool,
+    /// Also skip CSV and TSV rows that violate the schema's bounds, choices or required fields, instead of warning
+    #[arg(long, requires = "file")]
+    pub strict: bool,
     /// Append each line that was not applied to this file, as JSON with the reason
     #[arg(long, requires = "file", value_name = "FILE.ndjson", value_parser = home::path())]
     pub rejects: Option<PathBuf>,
