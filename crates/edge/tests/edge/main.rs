@@ -28,6 +28,7 @@ mod observe;
 mod owner;
 mod reads;
 mod real_client;
+mod released_names;
 mod routing;
 mod snapshots;
 mod streams;

@@ -1,16 +1,24 @@
 //! Adjusts the generated OpenAPI document so that it describes requests and responses exactly, in forms that client
 //! generators support.
 
-use client::wire::RECORD_BATCH_MEDIA_TYPE;
+use client::wire::{RECORD_BATCH_MEDIA_TYPE, ReopenRequest, Status};
 use serde_json::{Map, Value, json};
+use utoipa::OpenApi;
 
 use crate::http::NUMBER_MAX;
 use crate::http::feed::{EVENTS, LINES};
+use crate::http::headers::JSON_PATCH;
 
 const BYTES: &str = "application/octet-stream";
 
+/// Released schemas that the routes may no longer refer to. Programs import them by name from generated clients.
+#[derive(OpenApi)]
+#[openapi(components(schemas(ReopenRequest, Status)))]
+struct Released;
+
 /// Applies all adjustments to the document.
 pub(crate) fn fix_document(document: &mut Value) {
+    add_released_schemas(document);
     fix_value(document);
     // A JSON Schema is an object or a boolean. Use `not`, because generators would create a separate type for the
     // union.
@@ -23,6 +31,16 @@ pub(crate) fn fix_document(document: &mut Value) {
         let module = json!({"required": ["module"], "properties": {"module": {"type": "string"}}});
         let native = json!({"required": ["native"], "properties": {"native": {"const": true}}});
         schema["not"] = json!({"anyOf": [{"allOf": [module, native]}, {"not": {"anyOf": [module, native]}}]});
+    }
+}
+
+/// Adds the schemas of [`Released`], except where a route's type has taken over the name.
+fn add_released_schemas(document: &mut Value) {
+    let Some(Value::Object(schemas)) = document.pointer_mut("/components/schemas") else {
+        return;
+    };
+    for (name, schema) in Released::openapi().components.unwrap_or_default().schemas {
+        schemas.entry(name).or_insert_with(|| json!(schema));
     }
 }
 
@@ -43,8 +61,13 @@ fn fix_value(value: &mut Value) {
                 }
             }
             if let Some(Value::Object(content)) = fields.get_mut("content") {
-                for (media_type, body) in content {
+                for (media_type, body) in content.iter_mut() {
                     stream(media_type, body);
+                }
+                // openapi-python-client selects a media type by the class of the body, and fails at run time if two of
+                // them accept any value. It skips one without a schema, which means the same.
+                if let Some(Value::Object(body)) = content.get_mut(JSON_PATCH) {
+                    body.remove("schema");
                 }
             }
             fields.values_mut().for_each(fix_value);
