@@ -69,16 +69,14 @@ pub const DECOMPRESSION_TIME_MAX: Duration = Duration::from_secs(5);
 pub const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of a body other than a command or a module, such as a JSON manifest or the reason for a step.
 pub const DOCUMENT_BODY_BYTES_MAX: usize = 256 << 10;
-/// The maximum nesting depth of a document. Responses wrap documents in further levels, and many parsers stop at 128.
-pub const DOCUMENT_DEPTH_MAX: usize = 100;
-/// The maximum nesting depth of a collection's schema.
-pub const SCHEMA_DEPTH_MAX: usize = 64;
-/// The maximum number of writes in one bulk request.
-pub const BULK_WRITES_MAX: usize = 5000;
+/// The maximum nesting depth of a document. A page of rows adds four levels, and common parsers accept at most 127.
+pub const DOCUMENT_DEPTH_MAX: usize = 123;
+/// The maximum nesting depth of a collection's schema. The list of applications adds seven levels.
+pub const SCHEMA_DEPTH_MAX: usize = 120;
+/// The number of small writes that fit the fuel of one command with a wide margin. A longer bulk request is attempted.
+pub const BULK_WRITES_ADVISED: usize = 5000;
 /// The maximum number of conditions in a filter of documents.
 pub const FILTER_CONDITIONS_MAX: usize = 32;
-/// The maximum length of a document's content type.
-pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// The earliest accepted expiry time of a document, in milliseconds since the Unix epoch. It is in 1973. Read as
 /// seconds it is in the year 5138, so a time that was given in seconds by mistake is rejected.
 pub const EXPIRES_AT_MS_MIN: u64 = 100_000_000_000;
@@ -170,9 +168,9 @@ pub const EXPORT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The delay before a stream is read again after a wakeup that produced no new events.
 pub const FOLLOW_PAUSE: Duration = Duration::from_millis(50);
-/// The maximum nesting depth of a command schema or a `config` value in a new manifest. Responses wrap these values,
-/// and common JSON parsers stop at a depth of 128 or less.
-pub const MANIFEST_DEPTH_MAX: usize = 64;
+/// The maximum nesting depth of a command schema or a `config` value in a new manifest. The list of applications adds
+/// up to ten levels, and common parsers accept at most 127.
+pub const MANIFEST_DEPTH_MAX: usize = 117;
 /// The maximum size of a batch of commands.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of commands in a batch. It equals the capacity of one entry and the number of replies that a

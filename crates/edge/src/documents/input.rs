@@ -3,14 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use axum::http::{HeaderMap, header};
 use client::wire::{Code, CollectionRules};
 use machine::limits::KEY_BYTES_MAX;
 
-use super::collections::manifest;
+use super::collections::{manifest, schema};
 use super::write_request::{DocumentHow, DocumentWrite};
 use crate::codes::ApiError;
-use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
+use crate::limits::{BULK_WRITES_ADVISED, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
 use crate::service::Api;
 
 pub(super) fn invalid(detail: &str) -> ApiError {
@@ -34,19 +33,6 @@ pub(crate) fn check_rules(rules: &CollectionRules, active: &CollectionRules) -> 
     Ok(())
 }
 
-/// Validates the content type that is stored with a file.
-pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
-    let bytes = headers.get(header::CONTENT_TYPE).map_or(0, |media| media.len());
-    if bytes > CONTENT_TYPE_BYTES_MAX {
-        let detail = format!(
-            "the content type has {bytes} bytes, but the limit is {CONTENT_TYPE_BYTES_MAX}; the request had no \
-                 effect"
-        );
-        return Err(ApiError::new(Code::UnsupportedMediaType, detail));
-    }
-    Ok(())
-}
-
 /// Validates the id and the expiry time of a write.
 pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Result<(), ApiError> {
     if let Some(bytes) = id.map(str::len).filter(|bytes| *bytes > KEY_BYTES_MAX) {
@@ -63,17 +49,30 @@ pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Resu
     Ok(())
 }
 
-/// Validates the writes of a bulk request.
-pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), ApiError> {
-    if writes.len() > BULK_WRITES_MAX {
-        let detail = format!(
-            "the request has {} writes, but the limit is {BULK_WRITES_MAX}: split it; the request had no effect",
-            writes.len()
-        );
-        return Err(ApiError::new(Code::TooLarge, detail));
+/// Validates the writes of a bulk request. The route ignores `?expires_at_ms=`, so it accepts that parameter only if no
+/// write depends on it.
+pub(super) fn check_bulk(writes: &[DocumentWrite], has_expiry_parameter: bool) -> Result<(), ApiError> {
+    for write in writes.iter().filter(|write| write.how != DocumentHow::Delete) {
+        if has_expiry_parameter && write.expires_at_ms.is_none() {
+            return Err(ApiError::malformed(
+                "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each write",
+            ));
+        }
+        check_target(write.id.as_deref(), write.expires_at_ms)?;
     }
-    let mut stored = writes.iter().filter(|write| write.how != DocumentHow::Delete);
-    stored.try_for_each(|write| check_target(write.id.as_deref(), write.expires_at_ms))
+    Ok(())
+}
+
+/// Reports a bulk request with too many writes for one command as `too_large`, which tells clients to split it.
+pub(super) fn explain_bulk_failure(count: usize, error: ApiError) -> ApiError {
+    if count <= BULK_WRITES_ADVISED || !schema::is_exhausted(&error) {
+        return error;
+    }
+    let detail = format!(
+        "the {count} writes exceed the fuel or memory limit of one command: send at most {BULK_WRITES_ADVISED} in each \
+         request; the request had no effect"
+    );
+    ApiError::new(Code::TooLarge, detail)
 }
 
 /// Validates the structure of documents and patches.
@@ -196,19 +195,22 @@ mod tests {
     }
 
     #[test]
+    fn only_long_bulk_requests_are_too_large() {
+        let explain =
+            |excess: usize, code| explain_bulk_failure(BULK_WRITES_ADVISED + excess, ApiError::new(code, "")).code();
+        assert_eq!(explain(0, Code::FuelExhausted), Code::FuelExhausted);
+        assert_eq!(explain(1, Code::FuelExhausted), Code::TooLarge);
+        assert_eq!(explain(1, Code::RowNotFound), Code::RowNotFound);
+    }
+
+    #[test]
     fn limits_are_inclusive() {
-        let write: DocumentWrite = serde_json::from_str(r#"{"how":"delete"}"#).unwrap();
         for (excess, is_accepted) in [(0, true), (1, false)] {
-            let mut headers = HeaderMap::new();
-            let media = "x".repeat(CONTENT_TYPE_BYTES_MAX + excess);
-            headers.insert(header::CONTENT_TYPE, media.parse().unwrap());
             let results = [
-                check_content_type(&headers),
-                check_bulk(&vec![write.clone(); BULK_WRITES_MAX + excess]),
                 check_target(Some(&"x".repeat(KEY_BYTES_MAX + excess)), None),
                 check_target(None, Some(EXPIRES_AT_MS_MIN - excess as u64)),
             ];
-            assert_eq!(results.map(|result| result.is_ok()), [is_accepted; 4]);
+            assert_eq!(results.map(|result| result.is_ok()), [is_accepted; 2]);
         }
     }
 }

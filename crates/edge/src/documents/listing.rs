@@ -1,12 +1,11 @@
 //! `GET /v1/collections/{collection}/documents` and `…/count`
 
 use axum::Json;
-use axum::http::{HeaderMap, Uri, header};
+use axum::http::Uri;
 use client::wire::{Code, Consistency, DocumentsParameters};
 use serde::Deserialize;
 
 use super::filter::Filter;
-use super::preconditions;
 use super::service::DocumentList;
 use super::service::search::{DocumentCount, Search};
 use crate::codes::ApiError;
@@ -87,10 +86,7 @@ pub(crate) async fn list(
     UrlPath(collection): UrlPath<String>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<DocumentsParameters>,
-    headers: HeaderMap,
 ) -> Result<Json<DocumentList>, ApiError> {
-    // A list has no ETag, so `If-None-Match` never matches.
-    preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
     search(collection, &uri, parameters)?.list(&api).await.map(Json)
 }
 

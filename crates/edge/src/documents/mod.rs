@@ -5,7 +5,7 @@ mod filter;
 pub(super) mod input;
 pub(crate) mod listing;
 mod members;
-pub(super) mod preconditions;
+mod preconditions;
 pub(crate) mod service;
 mod versions;
 mod write_request;
@@ -91,7 +91,6 @@ pub(super) async fn get_one(
     UrlQuery(parameters): UrlQuery<DocumentReadParameters>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?;
     let (index, current) = read_row(&api, &collection, &id, consistency(parameters.consistency)).await?;
     let is_current = |version: &u64| current.as_ref().is_some_and(|current| current.version == *version);
     if let Some(version) = parameters.version.filter(|version| !is_current(version)) {
@@ -147,9 +146,7 @@ pub(super) async fn versions(
     api: Api,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<VersionsParameters>,
-    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
     if parameters.limit == Some(0) {
         return Err(ApiError::malformed("limit must be at least 1"));
     }
@@ -291,7 +288,7 @@ pub(super) async fn delete_one(
 /// The writes are atomic: either all are applied in one log entry, or none is.
 #[utoipa::path(
     post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
-    request_body(content = DocumentWrites, description = "The writes. At most 5,000 writes and 1 MiB.", example = json!({"writes": [
+    request_body(content = DocumentWrites, description = "The writes. At most 1 MiB. More than 5,000 writes may exceed the fuel of one command.", example = json!({"writes": [
         {"how": "replace", "id": "dune", "document": {"title": "Dune"}}, {"how": "delete", "id": "draft"}
     ]})),
     responses((status = 200, description = "All writes were applied.", body = Vec<DocumentWritten>), WriteProblems),
@@ -303,19 +300,16 @@ pub(super) async fn bulk(
     request: Request,
 ) -> Result<Written<Vec<DocumentWritten>>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
-    if parameter_bytes(request.uri(), "expires_at_ms").is_some() {
-        let detail = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
-                 write";
-        return Err(ApiError::malformed(detail));
-    }
+    let has_expiry_parameter = parameter_bytes(request.uri(), "expires_at_ms").is_some();
     media::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_up_to(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
     let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
     let writes = request.parse_json::<DocumentWrites>(form)?.into_writes();
-    input::check_bulk(&writes)?;
-    let (index, written) = service::write(&api, &context, &collection, &writes, None).await?;
+    input::check_bulk(&writes, has_expiry_parameter)?;
+    let result = service::write(&api, &context, &collection, &writes, None).await;
+    let (index, written) = result.map_err(|error| input::explain_bulk_failure(writes.len(), error))?;
     Ok(Written::Applied(index, written))
 }
 
@@ -337,7 +331,6 @@ async fn write_one(
     }
     if how != DocumentHow::Delete {
         input::check_target(id.as_deref(), parameters.expires_at_ms)?;
-        input::check_content_type(&headers)?;
     }
     let if_match = entity_tags(&headers, &header::IF_MATCH)?;
     let (document, file) = match how {

@@ -44,8 +44,12 @@ pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> R
 /// Rejects a body whose transfer coding the server does not remove (RFC 9112, section 6.1). It must run before a request can be
 /// forwarded, which drops the header.
 pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Response {
-    let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
-    if codings.all(|coding| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked")) {
+    let lists = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+    let codings = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    // `identity` leaves the body unchanged.
+    let is_decoded =
+        |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked") || coding.eq_ignore_ascii_case(b"identity");
+    if codings.map(<[u8]>::trim_ascii).all(is_decoded) {
         return next.run(request).await;
     }
     let detail = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
@@ -54,16 +58,27 @@ pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Respo
 }
 
 fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+    // A read changes nothing, and the full response is always correct.
+    if method.is_safe() {
+        return Ok(());
+    }
     // Only documents have entity tags. Their handlers evaluate or reject preconditions themselves.
     let below_collection = route.strip_prefix("/v1/collections/{collection}/");
     if below_collection.is_some_and(|rest| rest == "bulk" || rest.starts_with("documents")) {
         return Ok(());
     }
+    let values = |name| headers.get_all(name).iter().map(|value| value.as_bytes().trim_ascii());
     // `If-Modified-Since` must be ignored on a write (RFC 9110, section 13.1.3).
-    let preconditions = [header::IF_MATCH, header::IF_UNMODIFIED_SINCE, header::IF_NONE_MATCH];
-    // Allow `If-None-Match` on reads, because caches use it to revalidate. The full response is always correct.
-    let unsupported = &preconditions[..if method.is_safe() { 2 } else { 3 }];
-    match unsupported.iter().find(|name| headers.contains_key(*name)) {
+    let unsupported = if values(header::IF_MATCH).any(|tags| tags != b"*" || *method == Method::PUT) {
+        // `*` requires only that the target exists, and every method except PUT fails without one.
+        Some(header::IF_MATCH)
+    } else if values(header::IF_NONE_MATCH).any(|tags| tags.contains(&b'*')) {
+        // A list of tags always holds, because the target has none of them.
+        Some(header::IF_NONE_MATCH)
+    } else {
+        Some(header::IF_UNMODIFIED_SINCE).filter(|name| headers.contains_key(name))
+    };
+    match unsupported {
         None => Ok(()),
         Some(name) => Err(ApiError::malformed(format!(
             "the precondition {name} is not supported on {method} {route}, because only documents have entity \

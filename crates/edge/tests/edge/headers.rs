@@ -111,8 +111,9 @@ async fn unsupported_conditions_are_rejected() {
         let is_document = path.contains("/documents") || path.ends_with("/bulk");
         let is_write = method != "get";
         for (header, is_rejected) in [
-            (("if-match", "\"a\""), !is_document),
-            (("if-unmodified-since", DATE), !is_document),
+            (("if-match", "\"a\""), is_write && !is_document),
+            (("if-match", "*"), method == "put" && !is_document),
+            (("if-unmodified-since", DATE), is_write && !is_document),
             (("if-none-match", "*"), is_write && !is_document),
             (("content-range", "bytes 0-1/9"), is_write),
         ] {
@@ -131,22 +132,27 @@ async fn unsupported_conditions_are_rejected() {
 }
 
 #[tokio::test]
-async fn cache_revalidation_gets_a_full_response() {
+async fn conditional_read_gets_a_full_response() {
     let served = serve(Fake::leading()).await;
-    for header in [("if-none-match", "\"a\""), ("if-modified-since", DATE)] {
+    for header in [
+        ("if-none-match", "\"a\""),
+        ("if-modified-since", DATE),
+        ("if-match", "\"a\""),
+        ("if-unmodified-since", DATE),
+    ] {
         assert_eq!(call(&served, "get", "/v1/status", header).await.status, 200);
     }
 }
 
 #[tokio::test]
-async fn writes_ignore_if_modified_since() {
+async fn writes_accept_conditions_that_always_hold() {
     let served = serve(Fake::leading()).await;
-    let response = call(
-        &served,
-        "post",
-        "/v1/apps/ledger/commands/transfer",
+    for header in [
         ("if-modified-since", "0"),
-    )
-    .await;
-    assert_eq!(response.status, 200, "{}", response.text());
+        ("if-match", "*"),
+        ("if-none-match", "\"a\""),
+    ] {
+        let response = call(&served, "post", "/v1/apps/ledger/commands/transfer", header).await;
+        assert_eq!(response.status, 200, "{header:?}: {}", response.text());
+    }
 }

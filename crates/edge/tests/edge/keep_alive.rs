@@ -7,7 +7,7 @@ use crate::http_client::StreamingResponse;
 use crate::serve;
 
 const TRANSFER: &str = "POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\nhost: localhost";
-const REJECTED: &str = "POST /v1/sessions HTTP/1.1\r\nhost: localhost\r\nif-match: *";
+const REJECTED: &str = "POST /v1/sessions HTTP/1.1\r\nhost: localhost\r\nif-none-match: *";
 
 #[tokio::test]
 async fn last_response_announces_the_close() {

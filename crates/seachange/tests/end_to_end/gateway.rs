@@ -556,7 +556,6 @@ async fn paths_outside_v1_are_handled_locally() {
     assert_eq!(gateway.rejected("GET /v1", "").await, "not_found");
     assert_eq!(gateway.rejected("GET /v2/apps", "").await, "not_found");
     assert_eq!(gateway.rejected("POST /healthz", "").await, "method_not_allowed");
-    assert_eq!(gateway.rejected("GET /healthz", "if-match: *").await, "malformed");
     // A node handles these paths itself after a takeover, but a gateway has nothing to show.
     for request in ["GET /v1/members", "GET /v1/docs", "PATCH /v1/apps/ledger?a=%20"] {
         let head = gateway.forwarded(request, "seachange-here: 1").await;

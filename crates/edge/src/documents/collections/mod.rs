@@ -18,7 +18,7 @@ pub(crate) mod upgrade;
 
 use axum::Json;
 use axum::extract::Request;
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{Code, Collection, CollectionList, CollectionRules};
@@ -29,7 +29,6 @@ pub(crate) use self::builtin::next_version;
 use self::expiry::ExpiryImpact;
 use self::manifest::{check_name, collections_of, rules_of, unknown};
 use self::service::Changed;
-use super::preconditions;
 use crate::blobs::CHUNKS_TABLE;
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, CatalogProblems, WRITE, problems};
@@ -123,7 +122,6 @@ pub(crate) async fn set(
 
 /// Reads the body of a `PUT`, and returns its rules and its text. Returns `None` if it is empty.
 async fn read_rules(api: &Api, request: Request) -> Result<Option<(CollectionRules, Bytes)>, ApiError> {
-    preconditions::reject_others(request.headers(), &[])?;
     let request = api.buffer_json(request, "a collection's rules").await?;
     if request.body.is_empty() {
         return Ok(None);
@@ -191,10 +189,8 @@ pub(crate) async fn drop_one(
     UrlPath(name): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DropParameters>,
     context: RequestContext,
-    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     check_name(&name)?;
-    preconditions::reject_others(&headers, &[])?;
     let changed = service::drop_collection(&api, &context, &name, parameters.for_good).await?;
     Ok(render(name, changed))
 }

@@ -1,6 +1,6 @@
 //! Input past a limit is rejected without effect, and input at a limit remains usable.
 
-use edge::limits::{BULK_WRITES_MAX, DOCUMENT_DEPTH_MAX};
+use edge::limits::{BULK_WRITES_ADVISED, DOCUMENT_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 
 use super::*;
 
@@ -25,10 +25,7 @@ async fn rejected_requests_have_no_effect() {
     let before = state().await;
     let deep = "[".repeat(DOCUMENT_DEPTH_MAX + 1) + &"]".repeat(DOCUMENT_DEPTH_MAX + 1);
     let deep_schema = format!(r#"{{"schema":{}true{}}}"#, r#"{"not":"#.repeat(121), "}".repeat(121));
-    let (long_id, long_media) = (
-        format!("/new/documents/{}", "x".repeat(1025)),
-        format!("a/{}", "b".repeat(300)),
-    );
+    let long_id = format!("/new/documents/{}", "x".repeat(1025));
     let (stale, absent) = (Some(("if-match", "\"stale\"")), Some(("if-none-match", "*")));
     let date = Some(("if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 GMT"));
     for (method, path, header, body, status) in [
@@ -52,7 +49,6 @@ async fn rejected_requests_have_no_effect() {
         ("DELETE", "/books/documents/0", absent, "", 400),
         ("PUT", "/books/documents/0", date, "{}", 400),
         ("GET", "/books/documents/0", stale, "", 412),
-        ("GET", "/books/documents", stale, "", 400),
         ("PUT", "/books", absent, "{}", 400),
         ("DELETE", "/books", stale, "", 400),
         ("PUT", "/books/documents/0", None, r#"{"n":1,"n":2}"#, 422),
@@ -61,13 +57,62 @@ async fn rejected_requests_have_no_effect() {
         ("PUT", "/new", None, &deep_schema, 422),
         ("PUT", "/new/documents/a", None, &deep, 422),
         ("PUT", &long_id, None, "{}", 422),
-        ("PUT", "/new/documents/a", Some(("content-type", &long_media)), "x", 415),
-        ("POST", "/new/bulk", None, &bulk(BULK_WRITES_MAX + 1, &json!(1)), 413),
+        (
+            "POST",
+            "/books/bulk",
+            None,
+            &bulk(3 * BULK_WRITES_ADVISED, &json!(1)),
+            413,
+        ),
     ] {
         let response = node.request(method, path, header.as_slice(), body).await;
         assert_eq!(response.status, status, "{method} {path}: {response:?}");
     }
     assert_eq!(state().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn harmless_requests_of_0_2_0_are_accepted() {
+    let (cluster, environment) = cluster(1).await;
+    let node = Node::first(&cluster, &environment);
+    let deep = "[".repeat(DOCUMENT_DEPTH_MAX) + &"]".repeat(DOCUMENT_DEPTH_MAX);
+    let schema = (0..SCHEMA_DEPTH_MAX).fold(json!(true), |inner, _| json!({"items": inner}));
+    let media = format!("a/{}", "b".repeat(2000));
+    let expiring =
+        r#"{"writes":[{"how":"create","document":1,"expires_at_ms":4102444800000},{"how":"delete","id":"0"}]}"#;
+    let date = Some(("if-unmodified-since", "Sat, 01 Jan 2000 00:00:00 GMT"));
+    let exists = Some(("if-match", "*"));
+    for (method, path, header, body) in [
+        ("POST", "/many/bulk", None, bulk(7000, &json!(1)).as_str()),
+        ("POST", "/many/bulk?expires_at_ms=4102444800000", None, expiring),
+        (
+            "PUT",
+            "/many/documents/a",
+            Some(("transfer-encoding", "identity, chunked")),
+            "{}",
+        ),
+        ("GET", "/many/documents/a", date, ""),
+        ("GET", "/many/documents/a/versions", exists, ""),
+        ("GET", "/many/documents", exists, ""),
+        ("DELETE", "/many", exists, ""),
+        ("PUT", "/deep", None, &json!({"schema": schema}).to_string()),
+        ("PUT", "/deep/documents/a", None, &deep),
+        ("PUT", "/deep/documents/file", Some(("content-type", &media)), "x"),
+    ] {
+        let response = node.request(method, path, header.as_slice(), body).await;
+        assert!(response.status < 300, "{method} {path}: {response:?}");
+    }
+    let file = node.request("GET", "/deep/documents/file", &[], "").await;
+    assert_eq!(file.headers["content-type"], media);
+    // The deepest values stay within the nesting limit of serde_json.
+    for path in [
+        "/v1/apps",
+        "/v1/collections/deep/documents",
+        "/v1/apps/documents/tables/deep/rows",
+    ] {
+        let response = node.http.get_json::<Value>(path).await;
+        assert!(response.is_ok(), "{path}: {response:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +139,7 @@ async fn expensive_document_is_named() {
 async fn large_collections_remain_usable() {
     let (cluster, environment) = cluster(1).await;
     let node = Node::first(&cluster, &environment);
-    node.ok("POST", "/many/bulk", &bulk(BULK_WRITES_MAX, &json!({"n": 1})))
+    node.ok("POST", "/many/bulk", &bulk(BULK_WRITES_ADVISED, &json!({"n": 1})))
         .await;
 
     // The reply is larger than the request.
