@@ -1,5 +1,6 @@
 //! Generates Python clients: a `TypedDict` for each record, and a class with a method for each command.
 
+use super::compat::aliases;
 use super::model::{Command, Field, Model, Record, Type};
 use super::syntax::{Scope, comment, pascal, quoted, snake};
 
@@ -17,6 +18,9 @@ pub fn write(model: &Model) -> String {
     let mut out = header(model);
     out.push_str(COMMON);
     out.extend(model.records.iter().map(dictionary));
+    for (alias, record) in aliases(model, &["Exception", "False", "None", "True", "TypedDict"]) {
+        out.push_str(&format!("\n\n{alias} = {record}\n"));
+    }
     out.push_str(&format!("\n\nclass {class}Client(_Connection):\n"));
     let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {

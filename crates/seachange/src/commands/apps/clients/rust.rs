@@ -1,5 +1,6 @@
 //! Generates Rust clients on top of the `seachange-client` crate, which handles sessions and retries.
 
+use super::compat::aliases;
 use super::model::{Field, Model, Record, Type};
 use super::syntax::{Scope, doc_comment, pascal, snake};
 
@@ -27,6 +28,11 @@ pub fn write(model: &Model) -> String {
         "\nuse client::wire::CommandReply;\nuse client::{Client, Error};\nuse serde::{Deserialize, Serialize};\n",
     );
     out.extend(model.records.iter().map(structure));
+    for (alias, record) in aliases(model, &["Result", "Self"]) {
+        out.push_str(&format!(
+            "\n#[doc(hidden)]\n#[allow(dead_code)]\npub type {alias} = {record};\n"
+        ));
+    }
     out.push_str(&format!(
         "\n/// Sends commands to the application.\n#[derive(Clone)]\npub struct {class}Client(pub Client);\n\nimpl {class}Client {{\n"
     ));
@@ -98,5 +104,22 @@ fn type_name(value: &Type) -> String {
         Type::Map(item) => format!("std::collections::BTreeMap<String, {}>", type_name(item)),
         Type::Record(name) => name.clone(),
         Type::Nullable(value) => format!("Option<{}>", type_name(value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn aliases_do_not_shadow_used_types() {
+        let schemas = json!([{"schema": {"type": "object", "properties": {"a": {}}}}]);
+        let commands = ["date", "result"].map(|name| json!({"name": name, "schemas": schemas}));
+        let manifest = json!({"application": "shop", "version": 1, "commands": commands});
+        let code = write(&Model::of(&serde_json::from_value(manifest).unwrap()).unwrap());
+        let aliases: Vec<&str> = code.lines().filter(|line| line.starts_with("pub type")).collect();
+        assert_eq!(aliases, ["pub type Date = Date2;"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Generates TypeScript clients: an interface for each record, and a class with a method for each command.
 
+use super::compat::aliases;
 use super::model::{Command, Model, Record, Type};
 use super::syntax::{Scope, camel, comment, pascal, quoted};
 
@@ -35,6 +36,9 @@ pub fn write(model: &Model) -> String {
     let mut out = header(model);
     out.push_str(COMMON);
     out.extend(model.records.iter().map(|record| interface(record, INTEGER)));
+    for (alias, record) in aliases(model, &["AbortSignal", "WithBigInts"]) {
+        out.push_str(&format!("\nexport type {alias} = {record};\n"));
+    }
     out.push_str(&format!("\nexport class {class}Client extends Connection {{\n"));
     let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {
