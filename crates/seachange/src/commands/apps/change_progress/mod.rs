@@ -119,12 +119,20 @@ impl Watch {
     ) -> anyhow::Result<ChangeRecord> {
         let mut records = admin.watch_change(change);
         let mut may_explain_pause = self.output_mode == OutputMode::Lines;
-        loop {
+        // A node at its connection limit accepts no watch, so poll until the first record has arrived.
+        let mut is_polling = true;
+        'records: loop {
             let next = match timeout(&self.environment, BLOCKER_DELAY, records.next()).await {
-                Ok(next) => next.map_err(|error| self.stopped(change, error))?,
-                Err(TimedOut) => {
+                Ok(next) => {
+                    is_polling = false;
+                    next.map_err(|error| self.stopped(change, error))?
+                }
+                Err(TimedOut) => 'poll: {
                     let now = admin.change(change).await;
                     let now = now.map_err(|error| self.stopped(change, error))?;
+                    if is_polling && (done(&now) || now.stage.is_final()) {
+                        break 'poll Some(now);
+                    }
                     if let Some(stuck) = stuck(&now).filter(|_| self.give_up_when_stuck) {
                         return Err(stuck.into());
                     }
@@ -133,12 +141,13 @@ impl Watch {
                     }
                     if self.panel.is_visible() {
                         self.draw(&now);
-                        continue;
+                        continue 'records;
                     }
                     self.show_blockers(&now)?;
                     // A rehearsal can make progress without the cluster sending a new change record, so keep polling.
-                    if self.output_mode == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
-                        continue;
+                    let is_rehearsing = now.rehearsal.is_some() && now.switch_index.is_none();
+                    if is_polling || (self.output_mode == OutputMode::Lines && is_rehearsing) {
+                        continue 'records;
                     }
                     records.next().await.map_err(|error| self.stopped(change, error))?
                 }
