@@ -6,7 +6,7 @@ use environment::channel::Semaphore;
 use environment::{Environment, Listener};
 use machine::{Cluster, MeterNumber, Topics, Version};
 
-use crate::api::routes::routes;
+use crate::api::routes::{TABLE, routes};
 use crate::authenticator::{AuthOptions, Authenticator};
 use crate::cluster::status;
 use crate::documents::collections;
@@ -143,6 +143,7 @@ impl Edge {
             cluster.clone(),
             &server.limits,
             observer,
+            &TABLE,
         ));
         let authenticator = Arc::new(Authenticator::new(
             environment.clone(),
@@ -178,7 +179,7 @@ impl Edge {
             kafka_metrics: Arc::default(),
         }));
         collections::upgrade::start(&api);
-        let context = ConnectionContext::new(server.clone(), routes(api.clone()), Arc::new(frames));
+        let context = ConnectionContext::new(server.clone(), &TABLE, routes(api.clone()), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {
             port.serve(&api, &context);

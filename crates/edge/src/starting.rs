@@ -12,6 +12,7 @@ use axum::routing::get;
 use client::wire::{Code, Health, HealthCode, Readiness};
 use environment::{BoxFuture, Environment, Listener, Stream};
 
+use crate::api::routes::TABLE;
 use crate::authenticator::{AuthOptions, TransportInfo};
 use crate::cluster::status::{NO_STORE, alive};
 use crate::codes::ApiError;
@@ -40,7 +41,11 @@ pub fn serve(
         .route("/readyz", get(not_ready))
         .fallback(reject)
         .with_state(starting.clone());
-    listener::accept(&ConnectionContext::new(server, routes, starting), listener, None);
+    listener::accept(
+        &ConnectionContext::new(server, &TABLE, routes, starting),
+        listener,
+        None,
+    );
     handle
 }
 

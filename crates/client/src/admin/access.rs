@@ -4,8 +4,8 @@ use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{
-    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Planned, RefusedList,
-    RoleList, RoleRequest, TlsInfo, TlsRequest, TokenCreated, TokenList, TokenRequest,
+    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessOutcome, AccessRecovery, AccessRequest,
+    Planned, RefusedList, RoleList, RoleRequest, TlsInfo, TlsRequest, TokenCreated, TokenList, TokenRequest,
 };
 
 impl Admin {
@@ -119,6 +119,15 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn revoke_token(&self, id: &str) -> Result<AccessChanged, Error> {
+        let index = self.revoke_token_with_outcome(id).await?.index;
+        Ok(AccessChanged { index })
+    }
+
+    /// Like [`Admin::revoke_token`], but also returns the result in each cluster of a migration.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn revoke_token_with_outcome(&self, id: &str) -> Result<AccessOutcome, Error> {
         let request = HttpRequest::delete(format!("/v1/tokens/{}", escape(id)));
         self.http.call(request).await
     }

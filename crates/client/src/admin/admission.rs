@@ -4,7 +4,8 @@ use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, escape};
 use crate::wire::{
-    AccessChanged, AdmissionInfo, AdmissionRequest, CertificateRevoked, RevocationList, RevocationRequest,
+    AccessChanged, AccessOutcome, AdmissionInfo, AdmissionRequest, CertificateRevoked, RevocationList,
+    RevocationRequest,
 };
 
 impl Admin {
@@ -64,6 +65,15 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn reinstate_certificate(&self, fingerprint: &str) -> Result<AccessChanged, Error> {
+        let index = self.reinstate_certificate_with_outcome(fingerprint).await?.index;
+        Ok(AccessChanged { index })
+    }
+
+    /// Like [`Admin::reinstate_certificate`], but also returns the result in each cluster of a migration.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn reinstate_certificate_with_outcome(&self, fingerprint: &str) -> Result<AccessOutcome, Error> {
         let request = HttpRequest::delete(format!("/v1/tls/revocations/{}", escape(fingerprint)));
         self.http.call(request).await
     }

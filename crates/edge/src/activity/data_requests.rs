@@ -16,27 +16,6 @@ const BOUNDS_US: [u32; 38] = [
     3_000_000, 5_000_000, 7_000_000, 10_000_000, 15_000_000, 20_000_000, 30_000_000,
 ];
 
-/// The HTTP routes through which clients read and write data.
-const ROUTES: [&str; 13] = [
-    "/v1/apps/{app}/blobs",
-    "/v1/apps/{app}/commands",
-    "/v1/apps/{app}/commands/{command}",
-    "/v1/apps/{app}/queries/{query}",
-    "/v1/apps/{app}/tables/{table}/indexes/{index}/rows",
-    "/v1/apps/{app}/tables/{table}/rows",
-    "/v1/apps/{app}/tables/{table}/rows/{key}",
-    "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}",
-    "/v1/collections/{collection}/bulk",
-    "/v1/collections/{collection}/count",
-    "/v1/collections/{collection}/documents",
-    "/v1/collections/{collection}/documents/{id}",
-    "/v1/collections/{collection}/documents/{id}/versions",
-];
-
-pub(crate) fn is_data_route(pattern: &str) -> bool {
-    ROUTES.contains(&pattern)
-}
-
 pub(crate) struct DataRequests {
     started: Instant,
     /// One counter for each bound, and one for slower requests.
@@ -87,14 +66,6 @@ impl DataRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::routes::TABLE;
-
-    #[test]
-    fn data_routes_exist() {
-        for route in ROUTES {
-            assert!(TABLE.iter().any(|(_, path, _)| *path == route), "{route}");
-        }
-    }
 
     #[test]
     fn batched_requests_each_take_the_whole_time() {

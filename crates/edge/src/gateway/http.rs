@@ -13,21 +13,20 @@ use axum::routing::{any, get};
 use client::wire::{Code, Health};
 
 use super::Gateway;
-use crate::api::routes::TABLE;
+use crate::api::routes::{ROUTES, permissions};
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::console;
 use crate::http::extract::UrlPath;
 use crate::http::headers;
 use crate::http::problem::{no_such_method, no_such_path};
+use crate::http::route::{API_PREFIX, Scope};
 use crate::principal::PRINCIPAL_HEADER;
 use crate::routing::proxy;
 use crate::security::confinement::Confinement;
 use crate::security::route_permission::RoutePermission;
 use crate::security::{authenticate, origin_check};
 use crate::telemetry::routes::{PAGE_TYPE, measure, route_label};
-
-const FORWARDED_PREFIX: &str = "/v1/";
 
 pub(super) fn routes(gateway: Arc<Gateway>) -> axum::Router {
     let local = axum::Router::new()
@@ -38,11 +37,10 @@ pub(super) fn routes(gateway: Arc<Gateway>) -> axum::Router {
         .route("/ui", get(console::redirect))
         .route("/ui/", get(console_page))
         .route("/ui/{file}", get(console_file))
-        .method_not_allowed_fallback(no_such_method)
-        .route_layer(from_fn(headers::check));
+        .method_not_allowed_fallback(no_such_method);
     // The fallback would forward these paths too. Registering them gives requests their route's label and permission.
-    let paths = TABLE.iter().map(|(_, path, _)| *path);
-    let forwarded: BTreeSet<&str> = paths.filter(|path| path.starts_with(FORWARDED_PREFIX)).collect();
+    let forwarded = ROUTES.iter().filter(|route| route.scope != Scope::Process);
+    let forwarded: BTreeSet<&str> = forwarded.map(|route| route.pattern).collect();
     forwarded
         .into_iter()
         .fold(local, |router, path| router.route(path, any(forward)))
@@ -81,7 +79,7 @@ fn identify(gateway: &Gateway, request: &mut Request) -> Result<(), ApiError> {
     let transport = request.extensions().get::<TransportInfo>();
     let transport = transport.ok_or_else(|| ApiError::new(Code::Internal, "the request has no connection"))?;
     let security = &gateway.server.security;
-    let client = if RoutePermission::of(TABLE, request) == RoutePermission::Public {
+    let client = if RoutePermission::of(permissions(), request) == RoutePermission::Public {
         security.require_secured(transport.is_secure, transport.peer.ip())?;
         transport.client(None, None)
     } else {
@@ -98,7 +96,7 @@ fn identify(gateway: &Gateway, request: &mut Request) -> Result<(), ApiError> {
 }
 
 async fn forward(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Response, ApiError> {
-    if !request.uri().path().starts_with(FORWARDED_PREFIX) {
+    if !request.uri().path().starts_with(API_PREFIX) {
         let uri = request.uri().clone();
         return Err(no_such_path(uri).await);
     }

@@ -14,6 +14,7 @@ use credentials::TlsReloader;
 use environment::{Environment, Listener};
 use machine::ClusterId;
 
+use crate::api::routes::TABLE;
 use crate::authenticator::AuthOptions;
 use crate::codes::ApiError;
 use crate::limits::Limits;
@@ -72,7 +73,7 @@ pub fn serve(
         server: server.clone(),
         locator,
     });
-    let context = ConnectionContext::new(server, http::routes(gateway.clone()), gateway);
+    let context = ConnectionContext::new(server, &TABLE, http::routes(gateway.clone()), gateway);
     listener::accept(&context, listener, None);
     handle
 }

@@ -10,6 +10,7 @@ pub(crate) mod headers;
 pub(crate) mod json;
 pub(crate) mod media;
 pub(crate) mod problem;
+pub(crate) mod route;
 
 use axum::http::{HeaderMap, HeaderName};
 use machine::Index;

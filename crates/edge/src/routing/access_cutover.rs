@@ -5,13 +5,14 @@
 //! acknowledged.
 
 use environment::{Environment, timeout};
-use machine::{Body, Cluster, Decision, Serving, SubmitError};
+use machine::{Body, ChangeAccess, Cluster, Decision, Serving, SubmitError};
 
 use crate::limits::CATCH_UP_TIME_MAX;
 
 /// Returns whether `body` must be proposed through [`guard`].
 pub(crate) fn applies_to(body: &Body) -> bool {
-    matches!(body.bare(), Body::ChangeAccess(_))
+    // A cutover does not copy the owners' requests for recovery.
+    matches!(body.bare(), Body::ChangeAccess(change) if *change != ChangeAccess::Recover)
 }
 
 /// Runs the `proposal` of a change to tokens or roles, unless a cutover is in progress. The errors that this adds are retryable.

@@ -13,6 +13,7 @@ use environment::timeout;
 use super::router::Router;
 use super::successor;
 use crate::codes::ApiError;
+use crate::http::route::Scope;
 use crate::routing::forward::FORWARDED_HEADER;
 
 /// Returns whether a request asks this cluster to handle it even if another one has taken over.
@@ -28,7 +29,12 @@ pub(crate) async fn route_to_serving_cluster(
     next: Next,
 ) -> Result<Response, ApiError> {
     successor::require_intended(&router, request.headers())?;
-    if is_local(request.headers()) || !successor::handles(request.uri().path()) {
+    let scope = router.routes.scope(request.method(), request.uri().path());
+    let is_handled_here = match scope {
+        Scope::Process | Scope::Local | Scope::Both => true,
+        Scope::Serving | Scope::Metadata => is_local(request.headers()),
+    };
+    if is_handled_here {
         return Ok(next.run(request).await);
     }
     if *request.method() != Method::GET {
@@ -39,7 +45,7 @@ pub(crate) async fn route_to_serving_cluster(
             Ok(next.run(request).await)
         };
     }
-    let allows_stale = !reads_data(request.uri().path()) || requests_stale_read(request.uri().query());
+    let allows_stale = scope == Scope::Metadata || requests_stale_read(request.uri().query());
     loop {
         if !allows_stale {
             up_to_date(&router).await?;
@@ -81,16 +87,6 @@ fn clone_read_request(request: &Request) -> Request {
     copy
 }
 
-/// Returns whether the path reads data that clients write. Applications and changes are shown from this cluster's state
-/// even while neither cluster serves.
-fn reads_data(target: &str) -> bool {
-    let mut parts = target.split('/').skip(2);
-    !matches!(
-        (parts.next(), parts.next(), parts.next()),
-        (Some("changes" | "modules"), ..) | (Some("apps"), _, None)
-    )
-}
-
 /// Returns whether the client accepts a stale read.
 fn requests_stale_read(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|part| part == "consistency=stale"))
@@ -118,24 +114,5 @@ pub(crate) async fn up_to_date(router: &Router) -> Result<(), ApiError> {
         ))
     } else {
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_data_matches_only_client_data() {
-        for path in [
-            "/v1/apps/ledger/tables/accounts/rows/a",
-            "/v1/collections/books/documents",
-            "/v1/streams/x",
-        ] {
-            assert!(reads_data(path), "{path}");
-        }
-        for path in ["/v1/apps", "/v1/apps/ledger", "/v1/changes/5/watch"] {
-            assert!(!reads_data(path), "{path}");
-        }
     }
 }

@@ -163,8 +163,15 @@ impl Forward {
         Ok(request)
     }
 
-    fn to_request(&self, environment: &Environment, to: Destination) -> HttpRequest {
-        let passed = self.headers.iter();
+    pub fn to_request(&self, environment: &Environment, to: Destination) -> HttpRequest {
+        // Only this node can verify its owner secret. Without the secret, the leader either trusts this node's
+        // certificate, or makes it retry over the peer connection.
+        let omits_secret =
+            to == Destination::Leader && self.principal().caller.is_some_and(|caller| caller.owner.is_some());
+        let passed = self
+            .headers
+            .iter()
+            .filter(|(name, _)| !omits_secret || **name != header::AUTHORIZATION);
         let as_text = |value: &HeaderValue| value.to_str().unwrap_or_default().to_owned();
         let mut headers: Vec<(String, String)> = passed
             .map(|(name, value)| (name.as_str().to_owned(), as_text(value)))
@@ -175,6 +182,10 @@ impl Forward {
                 (HOPS_HEADER.as_str().to_owned(), (self.cluster_hops + 1).to_string()),
                 (CLUSTER_HEADER.as_str().to_owned(), cluster.name()),
             ]),
+        }
+        if self.targets_this_cluster && to == Destination::Leader {
+            // The leader of a cluster that has handed over would otherwise refuse to change tokens and roles.
+            headers.push((HERE_HEADER.to_owned(), "1".to_owned()));
         }
         if let Some(timings) = &self.trace {
             let trace_context = timings.span_context(&*environment.chance);
@@ -253,7 +264,7 @@ pub(crate) async fn forward_batch(
     match serde_json::from_slice::<Problem>(&response.body) {
         Ok(problem) if is_reroutable(problem.code) => BatchForwarded::NotApplied(problem.detail),
         Ok(problem) if problem.code.outcome_unknown() => BatchForwarded::Unknown(problem.detail),
-        Ok(problem) => BatchForwarded::Rejected(ApiError(Box::new(problem))),
+        Ok(problem) => BatchForwarded::Rejected(ApiError(Box::new(problem.into()))),
         Err(error) => BatchForwarded::Unknown(format!("the leader's response could not be parsed ({error})")),
     }
 }
@@ -291,6 +302,28 @@ fn classify(response: HttpResponse) -> Forwarded {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn owner_secret_is_not_forwarded() {
+        for owner in [None, Some(machine::NodeId(1))] {
+            let principal = Requester {
+                caller: Some(Caller {
+                    owner,
+                    ..Caller::named("ada")
+                }),
+                from: String::new(),
+            };
+            let request = axum::http::Request::post("/v1/tokens")
+                .header(header::AUTHORIZATION, "secret")
+                .header(PRINCIPAL_HEADER, crate::principal::encode_principal(&principal));
+            let forward = Forward::new(&request.body(()).unwrap().into_parts().0, Bytes::new());
+            let request = forward.to_request(&environment::real::environment(), Destination::Leader);
+            assert_eq!(
+                request.headers.iter().any(|(_, value)| value == "secret"),
+                owner.is_none()
+            );
+        }
+    }
 
     #[tokio::test]
     async fn tracestate_requires_valid_traceparent() {

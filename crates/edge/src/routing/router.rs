@@ -21,6 +21,7 @@ use super::forward::{self, Destination, Forward, Forwarded};
 use crate::activity::data_requests::DataRequests;
 use crate::codes::ApiError;
 use crate::http::INDEX_HEADER;
+use crate::http::route::{RouteTable, Traffic};
 use crate::limits::{self, Limits};
 use crate::routing::successor;
 use crate::telemetry::{Observer, RequestTimings};
@@ -33,6 +34,7 @@ const DECIDED_LAG_MAX: u64 = 1_000;
 pub(crate) struct Router {
     pub(super) environment: Environment,
     pub(super) cluster: Arc<dyn Cluster>,
+    pub(super) routes: &'static RouteTable,
     held: Arc<Semaphore>,
     pub(super) hold_max: Duration,
     pub observer: Arc<Observer>,
@@ -102,11 +104,18 @@ impl RetryState {
 }
 
 impl Router {
-    pub fn new(environment: Environment, cluster: Arc<dyn Cluster>, limits: &Limits, observer: Arc<Observer>) -> Self {
+    pub fn new(
+        environment: Environment,
+        cluster: Arc<dyn Cluster>,
+        limits: &Limits,
+        observer: Arc<Observer>,
+        routes: &'static RouteTable,
+    ) -> Self {
         Router {
             data_requests: Arc::new(DataRequests::new(environment.clock.now())),
             environment,
             cluster,
+            routes,
             held: Arc::new(Semaphore::new(limits.held_bytes_max.min(Semaphore::MAX_PERMITS))),
             hold_max: limits.hold_max,
             observer,
@@ -247,14 +256,16 @@ impl Router {
         let catalog = self.cluster.catalog();
         let fence = catalog.cluster.service.successor()?;
         let is_own = request.from_peer || request.targets_this_cluster;
-        (!is_own && successor::handles(&request.target)).then(|| fence.clone())
+        (!is_own && self.routes.scope(&request.method, &request.target).follows_cutover()).then(|| fence.clone())
     }
 
     /// Returns the error for a command that must not be forwarded, although this cluster has handed over.
     async fn served_elsewhere(&self, request: &Forward) -> Option<ApiError> {
         let successor = || self.cluster.catalog().cluster.service.successor().map(|fence| fence.to);
-        let is_command =
-            || request.target.starts_with("/v1/apps/") && request.target.split('/').nth(4) == Some("commands");
+        let is_command = || {
+            let route = self.routes.find(&request.method, &request.target);
+            route.is_some_and(|route| route.traffic == Traffic::Commands)
+        };
         if !request.targets_this_cluster || !is_command() || successor().is_none() {
             return None;
         }

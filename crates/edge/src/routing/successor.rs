@@ -11,43 +11,6 @@ use crate::codes::ApiError;
 use crate::routing::proxy::{self, CLUSTER_HEADER, Upstream};
 use crate::routing::router::Router;
 
-/// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 22] = [
-    "activity",
-    "admission",
-    "copies",
-    "docs",
-    "entries",
-    "errors",
-    "handover",
-    "health",
-    "journals",
-    "level",
-    "members",
-    "migrations",
-    "openapi.json",
-    "resume",
-    "settings",
-    "snapshots",
-    "status",
-    "takeovers",
-    "topic-migrations",
-    "traces",
-    "verify",
-    "watch",
-];
-
-/// Returns whether requests for this path are forwarded to the successor.
-pub(crate) fn handles(target: &str) -> bool {
-    let path = target.split('?').next().unwrap_or_default();
-    // An operator must be able to check a permission while the successor is down, or while no cluster serves.
-    if path == "/v1/access/allowed" {
-        return false;
-    }
-    let mut parts = path.split('/').skip(1);
-    parts.next() == Some("v1") && parts.next().is_some_and(|part| !LOCAL_PATHS.contains(&part))
-}
-
 /// Returns whether another cluster has taken over, or may do so during a read. This is false for most clusters.
 pub(crate) fn is_possible(service: &Service) -> bool {
     service.fences > 0 || !service.successors.is_empty()
@@ -118,37 +81,4 @@ pub(crate) fn require_intended(router: &Router, headers: &HeaderMap) -> Result<(
          done: retry when cluster {expected} is running there again"
     );
     Err(ApiError::new(Code::Unavailable, detail))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn successor_handles_application_paths() {
-        for path in [
-            "/v1/apps/ledger/commands/open",
-            "/v1/collections/books?limit=1",
-            "/v1/streams/ledger.transfers",
-            "/v1/access",
-            "/v1/changes",
-            "/v1/made-up-later",
-        ] {
-            assert!(handles(path), "{path}");
-        }
-        for path in [
-            "/",
-            "/healthz",
-            "/ui/console.js",
-            "/v1",
-            "/v1/access/allowed?right=see",
-            "/v1/activity",
-            "/v1/health",
-            "/v1/status",
-            "/v1/members/b",
-            "/v1/handover/carried?behind=",
-        ] {
-            assert!(!handles(path), "{path}");
-        }
-    }
 }

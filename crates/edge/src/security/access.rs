@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use client::wire::{
-    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
+    AccessCheck, AccessCheckParameters, AccessInfo, AccessOutcome, AccessRecovery, AccessRequest, RefusedList,
     RefusedRecord,
 };
 use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
@@ -40,9 +40,9 @@ pub(crate) async fn show(api: Api, headers: HeaderMap) -> Result<Json<AccessInfo
 #[utoipa::path(
     put, path = "/v1/access", tag = "access", operation_id = "change_access",
     request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
-pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessChanged>, ApiError> {
+pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer_json(request, "this body").await?;
     let requested: AccessRequest = request.parse_json("{\"required\"}")?;
     let credentials = requested.required;
@@ -158,7 +158,7 @@ pub(crate) async fn change(
     api: &Api,
     request: Forward,
     requested: ChangeAccess,
-) -> Result<Written<AccessChanged>, ApiError> {
-    let response = |index: machine::Index| AccessChanged { index: index.0 };
+) -> Result<Written<AccessOutcome>, ApiError> {
+    let response = |index: machine::Index| AccessOutcome::at(index.0);
     api.commit(request, Body::ChangeAccess(requested), true, response).await
 }

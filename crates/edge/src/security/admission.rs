@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{AccessChanged, AdmissionInfo, AdmissionRequest, MemberCertificate};
+use client::wire::{AccessOutcome, AdmissionInfo, AdmissionRequest, MemberCertificate};
 use machine::{Body, CertificateId, ChangeAdmission, Index, NodeId};
 
 use crate::codes::ApiError;
@@ -49,9 +49,9 @@ pub(crate) async fn show(api: Api) -> Result<Json<AdmissionInfo>, ApiError> {
 #[utoipa::path(
     put, path = "/v1/admission", tag = "access", operation_id = "restrict_joining",
     request_body(content = AdmissionRequest, description = "Whether to restrict joining.", example = json!({"restricted": true})),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
-pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessChanged>, ApiError> {
+pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer_json(request, "this body").await?;
     let input: AdmissionRequest = request.parse_json("{\"restricted\"}")?;
     let requested = if input.restricted {
@@ -66,13 +66,13 @@ pub(crate) async fn set(api: Api, request: Request) -> Result<Written<AccessChan
 #[utoipa::path(
     put, path = "/v1/admission/names/{name}", tag = "access", operation_id = "admit_node",
     params(("name" = String, Path, description = "The node's name.", example = "d")),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn admit(
     api: Api,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     change(&api, request, ChangeAdmission::Admit { name }).await
 }
@@ -83,19 +83,19 @@ pub(crate) async fn admit(
 #[utoipa::path(
     delete, path = "/v1/admission/names/{name}", tag = "access", operation_id = "withdraw_admission",
     params(("name" = String, Path, description = "The node's name.", example = "d")),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn withdraw(
     api: Api,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     change(&api, request, ChangeAdmission::Withdraw { name }).await
 }
 
-async fn change(api: &Api, request: Forward, requested: ChangeAdmission) -> Result<Written<AccessChanged>, ApiError> {
-    let response = |index: Index| AccessChanged { index: index.0 };
+async fn change(api: &Api, request: Forward, requested: ChangeAdmission) -> Result<Written<AccessOutcome>, ApiError> {
+    let response = |index: Index| AccessOutcome::at(index.0);
     api.commit(request, Body::ChangeAdmission(requested), true, response)
         .await
 }

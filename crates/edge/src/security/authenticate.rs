@@ -10,7 +10,7 @@ use machine::{Requester, Right};
 
 use super::authorize;
 use super::revocation::while_allowed;
-use super::route_permission::{RequestTarget, RoutePermission, RouteTable};
+use super::route_permission::{PermissionTable, RequestTarget, RoutePermission};
 use crate::authenticator::{self, AuthenticatedClient, TransportInfo};
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
@@ -21,7 +21,7 @@ use crate::service::Api;
 
 /// Authenticates the caller, and rejects the request if the caller lacks permission.
 pub(crate) async fn sign_in(
-    State((api, table)): State<(Api, RouteTable)>,
+    State((api, table)): State<(Api, PermissionTable)>,
     mut request: Request,
     next: Next,
 ) -> Response {

@@ -7,15 +7,16 @@
 //! several entries.
 
 use axum::extract::{Request, State};
-use axum::http::Method;
+use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
+use client::wire::RaiseRequest;
 use machine::manifest::is_name;
 use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Right};
 
 use super::audit::{self, Operation, Rejection};
-use super::route_permission::{RequestTarget, RoutePermission, RouteTable};
+use super::route_permission::{PermissionTable, RequestTarget, RoutePermission};
 use crate::authenticator::{self, AuthenticatedClient};
 use crate::codes::ApiError;
 use crate::documents::collections;
@@ -36,7 +37,7 @@ pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &Authent
 
 /// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
 pub(crate) async fn authorize_locally(
-    State((api, table)): State<(Api, RouteTable)>,
+    State((api, table)): State<(Api, PermissionTable)>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
@@ -69,6 +70,10 @@ pub(crate) async fn authorize_locally(
         if let Some(response) = collections::confirm_unchanged(&api, &catalog, name, request).await {
             return Ok(response);
         }
+    } else if matches!(operation, Some(Operation::RaiseLevel)) {
+        if let Some(request) = dry_run_of_raise(&api, request).await {
+            return Ok(next.run(request).await);
+        }
     } else if let Some(operation) = operation {
         body = audit::read_body(&api, operation, request).await;
     }
@@ -84,6 +89,23 @@ pub(crate) async fn authorize_locally(
         rejection.record(&api).await?;
     }
     Err(authenticator::permission_error(&principal, &first.action()))
+}
+
+/// Returns a request to raise the level if it is a dry run, which reveals no more than `GET /v1/level`.
+async fn dry_run_of_raise(api: &Api, request: Request) -> Option<Request> {
+    let (mut head, body) = request.into_parts();
+    let what = "a request to raise the level";
+    let buffered = api
+        .buffer_json(Request::from_parts(head.clone(), body), what)
+        .await
+        .ok()?;
+    let requested: RaiseRequest = buffered.parse_optional_json(what).ok()?;
+    // The buffered body is decompressed.
+    head.headers.remove(header::CONTENT_ENCODING);
+    head.headers.remove(header::CONTENT_LENGTH);
+    requested
+        .dry_run
+        .then(|| Request::from_parts(head, buffered.body.into()))
 }
 
 /// Returns the operation under which a request is recorded in the audit stream if the caller lacks the `missing` permissions.

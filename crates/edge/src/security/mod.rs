@@ -9,6 +9,7 @@ pub(crate) mod authenticate;
 pub(crate) mod authorize;
 pub(crate) mod confinement;
 pub(crate) mod origin_check;
+mod propagation;
 pub(crate) mod revocation;
 pub(crate) mod revoked_certificates;
 pub(crate) mod roles;

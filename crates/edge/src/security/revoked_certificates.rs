@@ -2,16 +2,22 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{AccessChanged, CertificateRevoked, Code, RevocationList, RevocationRecord, RevocationRequest};
+use client::wire::{
+    AccessOutcome, CertificateIdentity, CertificateRevoked, Code, RevocationList, RevocationRecord, RevocationRequest,
+};
 use credentials::Certificate;
-use machine::{Body, Catalog, CertificateId, ChangeRevocation, Digest, Index, RevokedCertificate, TimeMs};
+use machine::{Catalog, CertificateId, Digest, Index, RevokedCertificate, TimeMs};
 
 use super::authenticate::authorization;
+use super::propagation::{self, CredentialChange};
 use crate::authenticator::TransportInfo;
 use crate::codes::{ApiError, from_rejection};
+use crate::http::check_numbers;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
 use crate::routing::forward::Forward;
+use crate::routing::proxy::HOPS_HEADER;
+use crate::routing::successor;
 use crate::service::{Api, Written};
 
 /// List the revoked certificates
@@ -42,6 +48,9 @@ fn record(revoked: &RevokedCertificate) -> RevocationRecord {
 ///
 /// Each node then rejects every certificate with the same key, on all of its ports and also on open connections. The
 /// certificate of a current member or of the caller cannot be revoked. Requires level 3.
+///
+/// The request also applies to the other cluster of a migration, unless it has the header `Seachange-Here`. Check
+/// `clusters` in the response for a cluster that did not apply it.
 #[utoipa::path(
     post, path = "/v1/tls/revocations", tag = "access", operation_id = "revoke_certificate",
     request_body(content = RevocationRequest, description = "The certificate, or a removed member.", example = json!({"member": "c", "reason": "decommissioned"})),
@@ -52,10 +61,20 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Result<Written<Certifi
     let presented = transport.and_then(|transport| transport.certificate.clone());
     let request = api.buffer_json(request, "this body").await?;
     let input: RevocationRequest = request.parse_json("{\"certificate\"} or {\"member\"}")?;
-    let certificate = match (&input.certificate, &input.member) {
-        (Some(pem), None) => from_pem(pem)?,
-        (None, Some(member)) => of_removed_member(&api.fresh_catalog().await?.1, member)?,
-        (Some(_), Some(_)) | (None, None) => {
+    let certificate = match (&input.certificate, &input.member, &input.identity) {
+        (Some(pem), None, None) => from_pem(pem)?,
+        (None, Some(member), None) => match of_removed_member(&api.fresh_catalog().await?.1, member) {
+            Ok(certificate) => certificate,
+            // The name may be that of one of the successor's former members.
+            Err(_) if api.router.successor(&request).is_some() => {
+                let mut original = request.to_original_request()?;
+                original.headers_mut().insert(HOPS_HEADER, request.cluster_hops.into());
+                return successor::forward(&api.router, original).await.map(Written::Forwarded);
+            }
+            Err(error) => return Err(error),
+        },
+        (None, None, Some(identity)) => from_identity(identity)?,
+        _ => {
             let message = "specify exactly one of {\"certificate\": a certificate in PEM} or {\"member\": a removed \
                  member}; nothing was done";
             return Err(ApiError::malformed(message));
@@ -66,20 +85,39 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Result<Written<Certifi
              administrator: connect directly to a node with a token or another certificate, and try again";
         return Err(from_rejection("last_administrator", reason));
     }
-    let (reason, requested) = (input.reason, certificate.clone());
-    let response = |index: Index| {
-        // The key may have been revoked earlier, with another certificate.
-        let catalog = api.cluster.catalog();
-        let listed = catalog.cluster.certificates.revoked.get(&requested.key);
-        let listed = listed.map_or(&requested, |revoked| &revoked.certificate);
-        let mut response = CertificateRevoked::default();
-        response.index = index.0;
-        response.fingerprint = listed.fingerprint.to_string();
-        response.name.clone_from(&listed.name);
-        response
+    let change = CredentialChange::RevokeCertificate {
+        certificate: certificate.clone(),
+        reason: input.reason,
+        is_member: input.member.is_some(),
     };
-    let body = Body::ChangeRevocation(ChangeRevocation::Revoke { certificate, reason });
-    api.commit(request, body, true, response).await
+    let outcome = propagation::apply(&api, request, change).await?;
+    // The key may have been revoked earlier, with another certificate.
+    let catalog = api.cluster.catalog();
+    let listed = catalog.cluster.certificates.revoked.get(&certificate.key);
+    let listed = listed.map_or(&certificate, |revoked| &revoked.certificate);
+    let mut response = CertificateRevoked::default();
+    response.index = outcome.index;
+    response.fingerprint = listed.fingerprint.to_string();
+    response.name.clone_from(&listed.name);
+    response.clusters = outcome.clusters;
+    Ok(Written::Applied(Index(outcome.index), response))
+}
+
+fn from_identity(identity: &CertificateIdentity) -> Result<CertificateId, ApiError> {
+    let bytes_max = machine::limits::PRINCIPAL_BYTES_MAX;
+    let key = Digest::parse(&identity.key_hash).filter(|_| identity.name.len() <= bytes_max);
+    let key = key.ok_or_else(|| {
+        ApiError::malformed(format!(
+            "`identity` requires a SHA-256 `key_hash` and a `name` of at most {bytes_max} bytes; nothing was done"
+        ))
+    })?;
+    check_numbers([Some(identity.expires_ms)])?;
+    Ok(CertificateId {
+        fingerprint: parse_fingerprint(&identity.fingerprint)?,
+        name: identity.name.clone(),
+        key,
+        expires: TimeMs(identity.expires_ms),
+    })
 }
 
 fn from_pem(pem: &str) -> Result<CertificateId, ApiError> {
@@ -128,21 +166,23 @@ fn may_lock_out(request: &Forward, presented: Option<&Certificate>, revoked: &Ce
 }
 
 /// Reinstate a revoked certificate
+///
+/// The request also applies to the other cluster of a migration, unless it has the header `Seachange-Here`. Check
+/// `clusters` in the response for a cluster that did not apply it.
 #[utoipa::path(
     delete, path = "/v1/tls/revocations/{fingerprint}", tag = "access", operation_id = "reinstate_certificate",
     params(("fingerprint" = String, Path, description = "The SHA-256 fingerprint, as listed by `GET /v1/tls/revocations`.")),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn reinstate(
     api: Api,
     UrlPath(fingerprint): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     let fingerprint = parse_fingerprint(&fingerprint)?;
-    let body = Body::ChangeRevocation(ChangeRevocation::Reinstate { fingerprint });
-    api.commit(request, body, true, |index| AccessChanged { index: index.0 })
-        .await
+    let outcome = propagation::apply(&api, request, CredentialChange::Reinstate(fingerprint)).await?;
+    Ok(Written::Applied(Index(outcome.index), outcome))
 }
 
 fn parse_fingerprint(text: &str) -> Result<Digest, ApiError> {

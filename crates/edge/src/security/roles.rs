@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{AccessChanged, Code, RoleList, RoleRecord, RoleRequest};
+use client::wire::{AccessOutcome, Code, RoleList, RoleRecord, RoleRequest};
 use machine::{Access, BUILT_IN, ChangeAccess, Feature, Grant, Holder};
 
 use super::access::change;
@@ -47,13 +47,13 @@ fn show(access: &Access, name: &str) -> RoleRecord {
 #[utoipa::path(
     put, path = "/v1/roles/{role}", tag = "access", operation_id = "set_role",
     request_body(content = RoleRequest, description = "The role's grants.", example = json!({"grants": ["send ledger transfer", "follow ledger.*"]})),
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn set(
     api: Api,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer_json(request, "a role").await?;
     let requested: RoleRequest = request.parse_json("{\"grants\"}")?;
     let grants: Result<BTreeSet<Grant>, _> = requested.grants.iter().map(|grant| grant.parse()).collect();
@@ -76,13 +76,13 @@ pub(crate) async fn set(
 /// All holders of the role lose its grants.
 #[utoipa::path(
     delete, path = "/v1/roles/{role}", tag = "access", operation_id = "remove_role",
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn remove(
     api: Api,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     change(&api, request, ChangeAccess::RemoveRole { role }).await
 }
@@ -90,13 +90,13 @@ pub(crate) async fn remove(
 /// Assign a role to a principal or group
 #[utoipa::path(
     put, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "give_role",
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn grant(
     api: Api,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     let to = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Give { to, role }).await
@@ -105,13 +105,13 @@ pub(crate) async fn grant(
 /// Revoke a role from a principal or group
 #[utoipa::path(
     delete, path = "/v1/roles/{role}/holders/{holder}", tag = "access", operation_id = "take_role",
-    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn revoke(
     api: Api,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     let from = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Take { from, role }).await

@@ -1,15 +1,21 @@
 //! The permission that each route requires. It is checked before the request is processed.
 
-use axum::extract::{MatchedPath, Request};
+use axum::extract::Request;
 use axum::http::Method;
 use machine::{AUDIT_STREAM, Action, DOCUMENTS, Right};
 
 use super::audit::Operation;
 use crate::http::extract::{parameter_bytes, unescape};
 use crate::http::media::{self, Media};
+use crate::http::route::RouteTable;
 
-/// The method, path and required permission of each route.
-pub(crate) type RouteTable = &'static [(&'static str, &'static str, RoutePermission)];
+/// The route table with its column of permissions.
+#[derive(Clone, Copy)]
+pub(crate) struct PermissionTable {
+    pub routes: &'static RouteTable,
+    /// Invariant: there is one permission for each route, in the same order.
+    pub permissions: &'static [RoutePermission],
+}
 
 /// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +49,7 @@ pub(crate) enum RoutePermission {
 }
 
 impl RoutePermission {
-    pub fn of(table: RouteTable, request: &Request) -> RoutePermission {
+    pub fn of(table: PermissionTable, request: &Request) -> RoutePermission {
         route_of(table, request).1
     }
 
@@ -60,17 +66,12 @@ impl RoutePermission {
 }
 
 /// Returns the path template of the request's route, and what the route requires.
-fn route_of(table: RouteTable, request: &Request) -> (&'static str, RoutePermission) {
-    let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let request_method = match *request.method() {
-        Method::HEAD => "get",
-        _ => request.method().as_str(),
-    };
-    let mut routes = table.iter();
-    let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(request_method));
-    route.map_or(("", RoutePermission::To(Right::See)), |(_, path, requires)| {
-        (*path, *requires)
-    })
+fn route_of(table: PermissionTable, request: &Request) -> (&'static str, RoutePermission) {
+    match table.routes.matched(request) {
+        Some((position, route)) => (route.pattern, table.permissions[position]),
+        // No handler runs for this request. It fails, or the successor authorizes it.
+        None => ("", RoutePermission::To(Right::See)),
+    }
 }
 
 /// The properties of a request that determine which permissions it requires.
@@ -86,7 +87,7 @@ pub(crate) struct RequestTarget {
 }
 
 impl RequestTarget {
-    pub fn of(table: RouteTable, request: &Request) -> RequestTarget {
+    pub fn of(table: PermissionTable, request: &Request) -> RequestTarget {
         let (path, requires) = route_of(table, request);
         let parts = path.split('/').zip(request.uri().path().split('/'));
         let parameters = parts
@@ -157,10 +158,10 @@ mod tests {
     use hyper_util::service::TowerToHyperService;
 
     use super::*;
-    use crate::api::routes::TABLE;
+    use crate::api::routes::{PERMISSIONS, ROUTES, permissions};
 
     async fn describe(request: Request) -> String {
-        let target = RequestTarget::of(TABLE, &request);
+        let target = RequestTarget::of(permissions(), &request);
         match target.permission() {
             Some(permission) => permission.to_string(),
             None if target.requires == RoutePermission::Ownership => "the data directory".to_owned(),
@@ -169,7 +170,7 @@ mod tests {
     }
 
     fn of(method: Method, path: &str) -> String {
-        let paths: BTreeSet<&str> = TABLE.iter().map(|(_, path, _)| *path).collect();
+        let paths: BTreeSet<&str> = ROUTES.iter().map(|route| route.pattern).collect();
         let route = |router: axum::Router, path| router.route(path, axum::routing::any(describe));
         let router = TowerToHyperService::new(paths.into_iter().fold(axum::Router::new(), route));
         let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
@@ -183,7 +184,7 @@ mod tests {
 
     #[test]
     fn permissions_name_only_own_path_parameters() {
-        for (_, path, requires) in TABLE {
+        for (path, requires) in ROUTES.iter().map(|route| route.pattern).zip(PERMISSIONS) {
             assert_ne!(*requires, RoutePermission::Step, "{path}");
             let shown = format!("{requires:?}");
             for name in shown.split('"').filter(|name| name.starts_with('{')) {

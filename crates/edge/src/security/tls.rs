@@ -66,8 +66,16 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
     let (_, catalog) = api.fresh_catalog().await?;
     let finalize = input.finalize;
     let security = updated_security(catalog.cluster.security.clone(), input)?;
-    api.propose_plan(request, Body::PlanSecurity(PlanSecurity { security, finalize }))
-        .await
+    let is_unchanged = security == catalog.cluster.security;
+    let plan = Body::PlanSecurity(PlanSecurity { security, finalize });
+    api.propose_plan(request, plan).await.map_err(|error| {
+        // Apply has one code for every invalid plan, and the audit stream stores it.
+        if is_unchanged && error.0.reason.as_deref() == Some("security_invalid") {
+            error.with_reason(TlsRequest::UNCHANGED)
+        } else {
+            error
+        }
+    })
 }
 
 /// Returns the settings that result from applying the request to the current ones.

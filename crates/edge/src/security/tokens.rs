@@ -2,11 +2,11 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{AccessChanged, Code, TokenList, TokenMade, TokenRecord, TokenRequest};
+use client::wire::{AccessOutcome, Code, TokenList, TokenMade, TokenRecord, TokenRequest};
 use credentials::{TokenText, scram};
 use machine::{Body, ChangeAccess, Digest, Feature, ScramKeys, ScramSha512Keys, TimeMs, TokenId};
 
-use super::access::change;
+use super::propagation::{self, CredentialChange};
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, ControlProblems};
 use crate::http::extract::UrlPath;
@@ -86,16 +86,19 @@ pub(crate) async fn create(api: Api, request: Request) -> Result<Written<TokenMa
 /// Revoke a token
 ///
 /// All nodes reject the token from then on, and pending requests that were authenticated with it are not applied.
+///
+/// The request also applies to the other cluster of a migration, unless it has the header `Seachange-Here`. Check
+/// `clusters` in the response for a cluster that did not apply it.
 #[utoipa::path(
     delete, path = "/v1/tokens/{token}", tag = "access", operation_id = "revoke_token",
     params(("token" = String, Path, description = "The token's id, as listed by `GET /v1/tokens`.", example = "0123456789abcdef")),
-    responses((status = 200, description = "The log entry that revoked the token.", body = AccessChanged), ControlProblems),
+    responses((status = 200, description = "The log entry that revoked the token.", body = AccessOutcome), ControlProblems),
 )]
 pub(crate) async fn revoke(
     api: Api,
     UrlPath(token): UrlPath<String>,
     request: Request,
-) -> Result<Written<AccessChanged>, ApiError> {
+) -> Result<Written<AccessOutcome>, ApiError> {
     let request = api.buffer(request, "this body").await?;
     let unknown = || {
         let message = format!(
@@ -104,5 +107,6 @@ pub(crate) async fn revoke(
         ApiError::new(Code::ChangeRefused, message)
     };
     let token = TokenId::read(&token).ok_or_else(unknown)?;
-    change(&api, request, ChangeAccess::RevokeToken { token }).await
+    let outcome = propagation::apply(&api, request, CredentialChange::RevokeToken(token)).await?;
+    Ok(Written::Applied(machine::Index(outcome.index), outcome))
 }

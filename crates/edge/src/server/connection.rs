@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::{StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::debug;
 
-use super::connection_limit::{ConnectionSlot, is_operator_path};
+use super::connection_limit::ConnectionSlot;
 use super::error::{ConnectionError, encode_connection_error};
 use super::listener::Server;
 use super::sniff::{self, Protocol};
@@ -29,6 +30,7 @@ use super::unread_body::UnreadBody;
 use crate::authenticator::TransportInfo;
 use crate::codes::ApiError;
 use crate::http::headers::with_connection_close;
+use crate::http::route::{Priority, RouteTable};
 use crate::telemetry::{Counted, SignInFailure};
 use crate::{http, limits};
 
@@ -61,13 +63,19 @@ pub(crate) trait KafkaBackend: Send + Sync {
 /// The state shared by all connections.
 pub(crate) struct ConnectionContext {
     pub server: Arc<Server>,
+    table: &'static RouteTable,
     routes: axum::Router,
     backend: Arc<dyn Backend>,
     http: http1::Builder,
 }
 
 impl ConnectionContext {
-    pub fn new(server: Arc<Server>, routes: axum::Router, backend: Arc<dyn Backend>) -> Arc<Self> {
+    pub fn new(
+        server: Arc<Server>,
+        table: &'static RouteTable,
+        routes: axum::Router,
+        backend: Arc<dyn Backend>,
+    ) -> Arc<Self> {
         let mut http = http1::Builder::new();
         // Disable hyper's `Date` header, because it uses the system clock instead of the environment's clock.
         http.timer(EnvironmentTimer::new(server.environment.clone()))
@@ -76,6 +84,7 @@ impl ConnectionContext {
             .auto_date_header(false);
         Arc::new(ConnectionContext {
             server,
+            table,
             routes,
             backend,
             http,
@@ -84,19 +93,47 @@ impl ConnectionContext {
 }
 
 impl Server {
-    /// Waits for a regular connection slot. Fails with `overloaded` on timeout.
-    async fn admit(&self, slot: &ConnectionSlot) -> Result<(), ApiError> {
+    /// Waits for a connection slot. Fails with `overloaded` on timeout.
+    async fn admit(&self, slot: &ConnectionSlot, priority: Priority) -> Result<(), ApiError> {
         let _waiting = self.metrics.waiting.hold(1);
-        if let Ok(true) = timeout(&self.environment, self.limits.hold_max, slot.wait()).await {
+        if let Ok(true) = timeout(&self.environment, self.limits.hold_max, slot.wait(priority)).await {
             return Ok(());
         }
+        Err(self.reject())
+    }
+
+    /// Waits for a slot for an HTTP request. The caller is not authenticated yet, and must not be able to hold every
+    /// reserved slot by sending bodies slowly. The body of an operator's request is therefore received first.
+    async fn admit_request(
+        &self,
+        slot: &ConnectionSlot,
+        mut priority: Priority,
+        body: &mut Body,
+    ) -> Result<(), ApiError> {
+        if priority == Priority::Operator && !body.is_end_stream() {
+            let bytes_max = limits::DOCUMENT_BODY_BYTES_MAX;
+            if body.size_hint().exact().is_some_and(|bytes| bytes <= bytes_max as u64) {
+                let received = to_bytes(std::mem::take(body), bytes_max);
+                let Ok(Ok(bytes)) = timeout(&self.environment, self.limits.hold_max, received).await else {
+                    return Err(self.reject());
+                };
+                *body = bytes.into();
+            } else {
+                priority = Priority::Bulk;
+            }
+        }
+        self.admit(slot, priority).await
+    }
+
+    /// Counts a connection that did not get a slot, and returns the error for it.
+    fn reject(&self) -> ApiError {
         self.metrics.rejected.increment();
         let detail = format!(
             "this node has reached its limit of {} connections, so the request had no effect: retry after a \
              delay or on another node",
             self.limits.connections_max
         );
-        Err(ApiError::new(Code::Overloaded, detail))
+        ApiError::new(Code::Overloaded, detail)
     }
 }
 
@@ -206,7 +243,7 @@ async fn serve_kafka(
         return Ok(());
     };
     if !slot.is_acquired() {
-        server.admit(slot).await?;
+        server.admit(slot, Priority::Ordinary).await?;
     }
     let stream = Rewound::new([first], stream);
     // The first byte identifies TLS unambiguously, because no valid Kafka request length starts with that byte.
@@ -274,7 +311,7 @@ async fn serve_frames(
 ) -> Result<(), ConnectionError> {
     let server = &context.server;
     if !slot.is_acquired()
-        && let Err(refusal) = server.admit(slot).await
+        && let Err(refusal) = server.admit(slot, Priority::Ordinary).await
     {
         write_and_close(server, stream, &encode_connection_error(&refusal)).await;
         return Err(refusal.into());
@@ -296,6 +333,7 @@ async fn serve_http(
         transport,
         slot: slot.clone(),
         server: server.clone(),
+        table: context.table,
         routes: TowerToHyperService::new(context.routes.clone()),
         unread: unread.clone(),
     };
@@ -335,6 +373,7 @@ struct HttpService {
     transport: TransportInfo,
     slot: Arc<ConnectionSlot>,
     server: Arc<Server>,
+    table: &'static RouteTable,
     routes: Routes,
     unread: UnreadBody,
 }
@@ -382,14 +421,16 @@ impl HttpService {
             return Box::pin(self.routes.call(request).map(move |response| response.map(finish)));
         }
         let (server, slot, routes) = (self.server.clone(), self.slot.clone(), self.routes.clone());
+        let route = self.table.find(request.method(), request.uri().path());
+        let priority = route.map_or(Priority::Ordinary, |route| route.priority);
+        let mut request = request.map(Body::new);
         Box::pin(async move {
-            let is_operator = is_operator_path(request.uri().path()) && slot.try_acquire_reserved();
-            if !is_operator && let Err(refusal) = server.admit(&slot).await {
+            if let Err(refusal) = server.admit_request(&slot, priority, request.body_mut()).await {
                 return Ok(with_connection_close(refusal.into_response()));
             }
             let response = routes.call(request).await?;
             // Close the connection, so that later requests cannot reuse a slot that is reserved for operators.
-            Ok(if is_operator {
+            Ok(if slot.is_reserved() {
                 with_connection_close(response)
             } else {
                 finish(response)

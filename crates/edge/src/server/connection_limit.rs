@@ -9,6 +9,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 
 use super::stop::Stop;
+use crate::http::route::Priority;
 use crate::limits::{OPERATORS_MAX, WAITING_MAX};
 
 /// All connection slots of a node.
@@ -20,6 +21,8 @@ pub(crate) struct ConnectionSlots {
     common: Arc<Semaphore>,
     /// The slots that are reserved for health checks and operators.
     operators: Arc<Semaphore>,
+    /// The share of the reserved slots that [`Priority::Bulk`] requests may hold.
+    bulk: Arc<Semaphore>,
     waiting_max: u32,
     /// The eviction signals of the connections that are waiting for a slot, oldest first.
     waiting: Mutex<VecDeque<Stop>>,
@@ -57,8 +60,18 @@ impl SlotLimits {
 pub(crate) struct ConnectionSlot {
     slots: Arc<ConnectionSlots>,
     _open: OwnedSemaphorePermit,
-    permit: OnceLock<OwnedSemaphorePermit>,
+    permit: OnceLock<Permit>,
     evicted: Stop,
+}
+
+enum Permit {
+    Common {
+        _slot: OwnedSemaphorePermit,
+    },
+    Reserved {
+        _slot: OwnedSemaphorePermit,
+        _share: Option<OwnedSemaphorePermit>,
+    },
 }
 
 impl ConnectionSlots {
@@ -69,6 +82,7 @@ impl ConnectionSlots {
             open_max,
             common: Arc::new(Semaphore::new(limits.common as usize)),
             operators: Arc::new(Semaphore::new(limits.operators as usize)),
+            bulk: Arc::new(Semaphore::new(limits.operators as usize / 2)),
             waiting_max: limits.waiting,
             waiting: Mutex::default(),
         }
@@ -92,7 +106,7 @@ impl ConnectionSlots {
         let slot = ConnectionSlot {
             slots: self.clone(),
             _open: open,
-            permit: permit.map_or_else(|_| OnceLock::new(), OnceLock::from),
+            permit: permit.map_or_else(|_| OnceLock::new(), |slot| Permit::Common { _slot: slot }.into()),
             evicted: Stop::default(),
         };
         if !slot.is_acquired() {
@@ -107,6 +121,20 @@ impl ConnectionSlots {
         slot
     }
 
+    /// Waits for a reserved slot. Never completes for an ordinary request.
+    async fn reserve(&self, priority: Priority) -> Option<Permit> {
+        let share = match priority {
+            Priority::Operator => None,
+            Priority::Bulk => Some(self.bulk.clone().acquire_owned().await.ok()?),
+            Priority::Ordinary => futures::future::pending().await,
+        };
+        let slot = self.operators.clone().acquire_owned().await.ok()?;
+        Some(Permit::Reserved {
+            _slot: slot,
+            _share: share,
+        })
+    }
+
     fn dequeue(&self, slot: &Stop) {
         self.waiting.lock().retain(|waiting| !waiting.ptr_eq(slot));
     }
@@ -118,19 +146,20 @@ impl ConnectionSlot {
         self.permit.get().is_some()
     }
 
-    /// Acquires one of the slots that are reserved for operators, if one is free.
-    pub fn try_acquire_reserved(&self) -> bool {
-        let permit = self.slots.operators.clone().try_acquire_owned();
-        permit.is_ok_and(|permit| self.keep(permit))
+    /// Returns whether the connection holds one of the reserved slots.
+    pub fn is_reserved(&self) -> bool {
+        matches!(self.permit.get(), Some(Permit::Reserved { .. }))
     }
 
-    /// Waits for a common slot. Returns false if the connection is evicted first.
-    pub async fn wait(&self) -> bool {
+    /// Waits for any slot that `priority` allows. Returns false if the connection is evicted first.
+    pub async fn wait(&self, priority: Priority) -> bool {
+        let reserved = self.slots.reserve(priority).fuse();
         let free = self.slots.common.clone().acquire_owned().fuse();
         let leave = self.evicted.triggered().fuse();
-        futures::pin_mut!(free, leave);
+        futures::pin_mut!(free, reserved, leave);
         futures::select_biased! {
-            permit = free => permit.is_ok_and(|permit| self.keep(permit)),
+            slot = free => slot.is_ok_and(|slot| self.keep(Permit::Common { _slot: slot })),
+            permit = reserved => permit.is_some_and(|permit| self.keep(permit)),
             () = leave => false,
         }
     }
@@ -146,7 +175,7 @@ impl ConnectionSlot {
         }
     }
 
-    fn keep(&self, permit: OwnedSemaphorePermit) -> bool {
+    fn keep(&self, permit: Permit) -> bool {
         let _ = self.permit.set(permit);
         self.slots.dequeue(&self.evicted);
         true
@@ -158,23 +187,6 @@ impl Drop for ConnectionSlot {
         if !self.is_acquired() {
             self.slots.dequeue(&self.evicted);
         }
-    }
-}
-
-/// Returns whether `path` is a short-running route that supervisors and operators use to monitor the cluster and
-/// control its changes.
-pub(crate) fn is_operator_path(path: &str) -> bool {
-    let parts: Vec<&str> = path.split('/').skip(1).collect();
-    match parts.as_slice() {
-        ["healthz" | "readyz" | "metrics"]
-        | [
-            "v1",
-            "status" | "health" | "activity" | "members" | "level" | "apps" | "changes" | "consumers" | "streams"
-            | "traces",
-        ]
-        | ["v1", "apps" | "changes", _] => true,
-        ["v1", "changes", _, step] => *step != "watch",
-        _ => false,
     }
 }
 
@@ -208,10 +220,10 @@ mod tests {
         let last = enter(&slots);
         let gone = |slot: &ConnectionSlot| slot.wait_for_eviction().now_or_never().is_some();
         assert!(gone(&waiting[0]) && !gone(&waiting[1]) && !gone(&last));
-        assert_eq!(waiting[0].wait().now_or_never(), Some(false));
-        assert_eq!(waiting[1].wait().now_or_never(), None);
+        assert_eq!(waiting[0].wait(Priority::Ordinary).now_or_never(), Some(false));
+        assert_eq!(waiting[1].wait(Priority::Ordinary).now_or_never(), None);
         drop(taken);
-        assert_eq!(waiting[1].wait().now_or_never(), Some(true));
+        assert_eq!(waiting[1].wait(Priority::Ordinary).now_or_never(), Some(true));
         assert!(!gone(&waiting[1]));
     }
 
@@ -237,38 +249,33 @@ mod tests {
     }
 
     #[test]
-    fn operators_have_reserved_slots() {
+    fn bulk_requests_leave_slots_for_operators() {
         let slots = Arc::new(ConnectionSlots::new(limits_for(0)));
-        let operators: Vec<ConnectionSlot> = (0..OPERATORS_MAX).map(|_| enter(&slots)).collect();
-        assert!(operators.iter().all(ConnectionSlot::try_acquire_reserved));
-        let one_more = enter(&slots);
-        assert!(!one_more.try_acquire_reserved());
-        drop(operators);
-        assert!(one_more.try_acquire_reserved());
+        let fill = |priority| -> Vec<ConnectionSlot> {
+            let entered = std::iter::repeat_with(|| enter(&slots));
+            entered
+                .take_while(|slot| slot.wait(priority).now_or_never() == Some(true))
+                .collect()
+        };
+        let held = [Priority::Ordinary, Priority::Bulk, Priority::Operator].map(fill);
+        let half = OPERATORS_MAX as usize / 2;
+        assert_eq!(held.each_ref().map(Vec::len), [0, half, half]);
+        drop(held);
+        assert_eq!(fill(Priority::Operator).len(), OPERATORS_MAX as usize);
     }
 
     #[test]
-    fn operator_paths_exclude_long_running_routes() {
-        for path in [
-            "/healthz",
-            "/readyz",
-            "/metrics",
-            "/v1/status",
-            "/v1/health",
-            "/v1/activity",
-            "/v1/changes/5",
-            "/v1/changes/5/abort",
-        ] {
-            assert!(is_operator_path(path), "{path}");
-        }
-        for path in [
-            "/",
-            "/v1/watch",
-            "/v1/changes/5/watch",
-            "/v1/streams/ledger.transfers",
-            "/v1/apps/ledger/commands/open",
-        ] {
-            assert!(!is_operator_path(path), "{path}");
-        }
+    fn waiting_operator_gets_freed_slot() {
+        let slots = Arc::new(ConnectionSlots::new(SlotLimits {
+            operators: 1,
+            ..limits_for(0)
+        }));
+        let [first, second] = [enter(&slots), enter(&slots)];
+        assert_eq!(first.wait(Priority::Operator).now_or_never(), Some(true));
+        let mut waiting = Box::pin(second.wait(Priority::Operator));
+        assert_eq!(waiting.as_mut().now_or_never(), None);
+        drop(first);
+        assert_eq!(waiting.now_or_never(), Some(true));
+        assert!(second.is_reserved());
     }
 }

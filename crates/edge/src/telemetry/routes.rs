@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use client::wire::{TRACE_HEADER, Trace};
@@ -11,10 +11,11 @@ use environment::Environment;
 use tracing::{Instrument, debug, debug_span};
 
 use super::{CompletedCommand, EdgeMetrics, Observer, Parent, RequestTimings};
-use crate::activity::data_requests::{self, DataRequests};
+use crate::activity::data_requests::DataRequests;
 use crate::http::date::http_date;
 use crate::http::headers::FORWARDED_HEADER;
 use crate::http::index_of;
+use crate::http::route::{RouteTable, Traffic};
 
 /// The media type of the Prometheus text format.
 pub(crate) const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -24,21 +25,21 @@ const EPOCH: HeaderName = HeaderName::from_static("seachange-epoch");
 const TRACE: HeaderName = HeaderName::from_static(TRACE_HEADER);
 /// The trace header's value when a forwarding node requests the stage timings to merge them into its own trace.
 pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
-/// The path segment that identifies a command route.
-const COMMANDS: &str = "/commands";
 
 /// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
 pub(crate) async fn observe(
-    State((observer, data_requests)): State<(Arc<Observer>, Arc<DataRequests>)>,
+    State((observer, data_requests, table)): State<(Arc<Observer>, Arc<DataRequests>, &'static RouteTable)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let matched = request.extensions().get::<MatchedPath>().cloned();
     let route = route_label(matched.as_ref());
-    let is_command = request.method() == Method::POST && route.contains(COMMANDS);
+    let traffic = table.matched(&request).map(|(_, route)| route.traffic);
+    let is_command = traffic == Some(Traffic::Commands);
     let names = is_command.then(|| names_of(request.uri().path()));
     // A forwarded request is counted by the node that received it from the client.
-    let is_data_request = data_requests::is_data_route(route) && !request.headers().contains_key(FORWARDED_HEADER);
+    let is_data_request =
+        (is_command || traffic == Some(Traffic::Data)) && !request.headers().contains_key(FORWARDED_HEADER);
     let requester = TraceRequester::of(request.headers());
     let parent = Parent::of(request.headers());
     let timings = Arc::new(RequestTimings::new(

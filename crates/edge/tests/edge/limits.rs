@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::wire;
 use client::wire::frames::{FromClient, FromServer, MAGIC, decode};
-use edge::limits::{DOCUMENT_BODY_BYTES_MAX, HEAD_BYTES_MAX, READY_LAG_MAX, SCAN_ROWS_DEFAULT, WAITING_MAX};
+use edge::limits::{
+    DOCUMENT_BODY_BYTES_MAX, HEAD_BYTES_MAX, OPERATORS_MAX, READY_LAG_MAX, SCAN_ROWS_DEFAULT, WAITING_MAX,
+};
 use edge::{Drained, EdgeOptions, Limits};
 use futures::poll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -91,8 +93,10 @@ async fn connection_over_limit_waits_for_slot() {
     .await;
     let (mut first, _) = FrameClient::connect(&served.http).await;
     let (second, _) = FrameClient::connect(&served.http).await;
+    served.fake.put_row("accounts", "ada", "1");
     let mut third = served.http.connect().await;
-    let request = b"GET /v1/apps/ledger/tables HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let request =
+        b"GET /v1/apps/ledger/tables/accounts/rows/ada HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     third.write_all(request).await.unwrap();
     for correlation in 1..20 {
         let response = first
@@ -137,7 +141,7 @@ async fn operator_requests_bypass_connection_limit() {
         .find_map(|line| line.strip_prefix("seachange_connections_late_total "));
     assert!(late.unwrap().parse::<u32>().unwrap() > WAITING_MAX, "{page}");
     // All other requests are rejected as overloaded.
-    let response = served.http.get("/v1/apps/ledger/tables").await;
+    let response = served.http.get("/v1/apps/ledger/tables/accounts/rows/ada").await;
     assert_eq!(response.problem(), (503, "overloaded".into()));
     let mut framer = served.http.connect().await;
     let mut response = Vec::new();
@@ -148,6 +152,27 @@ async fn operator_requests_bypass_connection_limit() {
         FromServer::Error(error) => assert_eq!(error.code, wire::Code::Overloaded),
         other => panic!("{other:?}"),
     }
+}
+
+#[tokio::test]
+async fn slow_bodies_hold_no_reserved_slots() {
+    let served = serve_within(Limits {
+        connections_max: 1,
+        hold_max: Duration::from_secs(60),
+        ..limits()
+    })
+    .await;
+    let mut held = vec![served.http.connect().await];
+    let head = b"POST /v1/changes HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\nexpect: 100-continue\r\n\r\n";
+    for _ in 0..OPERATORS_MAX {
+        let mut stream = served.http.connect().await;
+        stream.write_all(head).await.unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 100");
+        held.push(stream);
+    }
+    assert_eq!(served.http.get("/healthz").await.status, 200);
 }
 
 #[tokio::test]

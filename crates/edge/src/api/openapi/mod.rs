@@ -14,7 +14,7 @@ use utoipa::OpenApi;
 use utoipa::openapi::tag::TagBuilder;
 use utoipa::openapi::{InfoBuilder, LicenseBuilder};
 
-use super::routes::{Described, TABLE};
+use super::routes::{Described, PERMISSIONS, ROUTES};
 use crate::http::error_sets::AnyProblems;
 use crate::security::route_permission::RoutePermission;
 
@@ -111,7 +111,9 @@ pub(crate) fn text() -> Bytes {
 
 /// Adds the shared path parameters that an operation does not declare itself, in the order of the path.
 fn add_path_parameters(document: &mut Value) {
-    for (method, path, _) in TABLE {
+    for route in ROUTES {
+        let path = route.pattern;
+        let method = &route.method.as_str().to_lowercase();
         let names = path
             .split('/')
             .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
@@ -141,9 +143,9 @@ fn add_security_schemes(document: &mut Value) {
              instead. On loopback, credentials are optional until the cluster requires them.",
     }});
     document["security"] = json!([{}, {"token": []}]);
-    for (method, path, permission) in TABLE {
+    for (route, permission) in ROUTES.iter().zip(PERMISSIONS) {
         if *permission == RoutePermission::Public {
-            document["paths"][path][method]["security"] = json!([]);
+            document["paths"][route.pattern][route.method.as_str().to_lowercase()]["security"] = json!([]);
         }
     }
 }

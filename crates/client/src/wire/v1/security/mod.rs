@@ -10,5 +10,8 @@ pub use access::{
     RefusedList, RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
 };
 pub use admission::{AdmissionInfo, AdmissionRequest, MemberCertificate};
-pub use revocation::{CertificateRevoked, RevocationList, RevocationRecord, RevocationRequest};
+pub use revocation::{
+    AccessOutcome, CertificateIdentity, CertificateRevoked, ClusterOutcome, RevocationList, RevocationRecord,
+    RevocationRequest,
+};
 pub use tls::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};

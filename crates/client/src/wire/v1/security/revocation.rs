@@ -28,7 +28,7 @@ pub struct RevocationRecord {
     pub reason: String,
 }
 
-/// The request body of `POST /v1/tls/revocations`. Set exactly one of `certificate` and `member`.
+/// The request body of `POST /v1/tls/revocations`. Set exactly one of `certificate`, `member` and `identity`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
@@ -40,6 +40,9 @@ pub struct RevocationRequest {
     /// The name or id of a removed member, whose last certificate is revoked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
+    /// The certificate's identifying data. A cluster passes on the revocation of a removed member in this form.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<CertificateIdentity>,
     /// The reason, which is stored with the revocation and in the audit stream.
     pub reason: String,
 }
@@ -82,4 +85,61 @@ pub struct CertificateRevoked {
     pub fingerprint: String,
     /// The principal or node for which that certificate was issued.
     pub name: String,
+    /// The result in this cluster and in the other clusters of its migrations. Release 0.3.0 omits it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<ClusterOutcome>,
+}
+
+/// The data that identifies a certificate and its key.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct CertificateIdentity {
+    /// The certificate's SHA-256 fingerprint.
+    pub fingerprint: String,
+    /// The SHA-256 hash of its public key, in hexadecimal.
+    pub key_hash: String,
+    /// The principal or node for which it was issued.
+    pub name: String,
+    /// Its expiry time, in milliseconds since the Unix epoch.
+    pub expires_ms: u64,
+}
+
+/// The response to a request that changes access control.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AccessChanged))]
+#[non_exhaustive]
+pub struct AccessOutcome {
+    /// The log index at which the change takes effect.
+    pub index: u64,
+    /// For a revoked token or a reinstated certificate, the result in this cluster and in the other clusters of its
+    /// migrations. Releases up to 0.3.0 omit it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<ClusterOutcome>,
+}
+
+impl AccessOutcome {
+    /// Returns the outcome of the log entry at `index`.
+    #[must_use]
+    pub fn at(index: u64) -> AccessOutcome {
+        AccessOutcome {
+            index,
+            clusters: Vec::new(),
+        }
+    }
+}
+
+/// The result of a revocation or a reinstatement in one cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct ClusterOutcome {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The HTTP addresses of its nodes.
+    pub addresses: Vec<String>,
+    /// Whether the change is known to be in effect there. If not, repeat the request at that cluster.
+    pub applied: bool,
+    /// The reason that the change was not applied, or an empty string.
+    pub reason: String,
 }

@@ -64,3 +64,8 @@ pub struct TlsRequest {
     /// Finalize the change automatically once it takes effect. Otherwise, the change can be reverted.
     pub finalize: bool,
 }
+
+impl TlsRequest {
+    /// The `reason` of the error if the cluster already has the requested setting.
+    pub const UNCHANGED: &'static str = "security_unchanged";
+}
