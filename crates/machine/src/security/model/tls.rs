@@ -34,7 +34,7 @@ record!(PlanSecurity { security, finalize });
 
 impl PlanSecurity {
     /// The reason for refusing a plan whose settings are already in effect. The CLI matches this text in responses from
-    /// nodes of any release, so it must not change.
+    /// releases up to 0.3.0, and released CLIs match it too, so it must not change.
     pub const UNCHANGED: &str = "connections are secured like that already";
 }
 

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use client::wire::{RevocationRecord, RevocationRequest};
+use client::Admin;
+use client::wire::{ClusterOutcome, RevocationRecord, RevocationRequest, ServedBy};
 use environment::Environment;
 
 use crate::cli::connection::ClusterFlags;
@@ -64,12 +65,14 @@ impl Command {
         match self {
             Command::Revoke(arguments) => revoke(arguments, environment).await,
             Command::Revoked(cluster) => {
-                let list = cluster.admin(environment)?.revoked_certificates().await?;
+                let list = cluster.admin(environment)?.here().revoked_certificates().await?;
                 cluster.print(&list, describe(&list.revocations))
             }
             Command::Reinstate { fingerprint, cluster } => {
-                let changed = cluster.admin(environment)?.reinstate_certificate(&fingerprint).await?;
-                cluster.print(&changed, format!("reinstated certificate {fingerprint}"))
+                let admin = cluster.admin(environment)?;
+                let changed = admin.reinstate_certificate_with_outcome(&fingerprint).await?;
+                let place = report_clusters(&admin, &changed.clusters, "reject the certificate").await;
+                cluster.print(&changed, format!("reinstated certificate {fingerprint}{place}"))
             }
         }
     }
@@ -88,12 +91,54 @@ async fn revoke(arguments: RevokeArguments, environment: &Environment) -> anyhow
         request.with_reason(arguments.reason.unwrap_or_default()),
         arguments.cluster,
     );
-    let revoked = cluster.admin(environment)?.revoke_certificate(&request).await?;
+    let admin = cluster.admin(environment)?;
+    let revoked = admin.revoke_certificate(&request).await?;
+    let place = report_clusters(&admin, &revoked.clusters, "accept the certificate").await;
     let name = output::one_line(&revoked.name);
     cluster.print(
         &revoked,
-        format!("revoked certificate {} of {name}", revoked.fingerprint),
+        format!("revoked certificate {} of {name}{place}", revoked.fingerprint),
     )
+}
+
+/// Warns about each cluster that has not confirmed a change, and that may therefore still do what `consequence` says.
+/// If several clusters are involved, returns a phrase that names those that have confirmed it.
+pub(super) async fn report_clusters(admin: &Admin, clusters: &[ClusterOutcome], consequence: &str) -> String {
+    let warn = |cluster: &str, addresses: &[String], reason: &str| {
+        let at = addresses.join(",");
+        output::progress(output::one_line(&format!(
+            "warning: cluster {cluster} may still {consequence}: {reason}. Repeat the command with `--here --at {at}` \
+             as an administrator of that cluster."
+        )));
+    };
+    if clusters.is_empty() {
+        // An earlier release changes one cluster, and does not say which. Release 0.2.0 lacks the list of peers.
+        let reason = "the release that handled the request changes only one cluster";
+        let successor = admin
+            .handover()
+            .await
+            .ok()
+            .filter(|it| it.served_by == ServedBy::Another);
+        if let Some(handover) = successor {
+            warn(&handover.cluster, &admin.http().options().addresses, reason);
+        }
+        for peer in admin.peer_clusters().await.unwrap_or_default().peers {
+            warn(&peer.cluster, &peer.addresses, reason);
+        }
+    }
+    let mut confirmed = Vec::new();
+    for outcome in clusters {
+        if outcome.applied {
+            confirmed.push(format!("cluster {}", outcome.cluster));
+        } else {
+            warn(&outcome.cluster, &outcome.addresses, &outcome.reason);
+        }
+    }
+    if clusters.len() > 1 && !confirmed.is_empty() {
+        format!(" in {}", confirmed.join(" and "))
+    } else {
+        String::new()
+    }
 }
 
 fn describe(revocations: &[RevocationRecord]) -> String {

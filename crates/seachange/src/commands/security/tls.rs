@@ -1,11 +1,13 @@
 //! `seachange tls`: shows and changes the TLS settings of a running cluster.
+//!
+//! Each cluster has its own settings, so no request is forwarded after a cutover, not even those that follow the change.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use client::Admin;
-use client::wire::{AnyChange, HealthCode, Stage, TlsInfo, TlsRequest};
+use client::wire::{AnyChange, HealthCode, Planned, ServedBy, Stage, TlsInfo, TlsRequest};
+use client::{Admin, HttpRequest, RequestError};
 use credentials::Certificate;
 use environment::Environment;
 use machine::PlanSecurity;
@@ -123,16 +125,28 @@ impl ChangeArguments {
     /// Plans the change, and waits until it takes effect.
     async fn submit(self, environment: &Environment, request: TlsRequest) -> anyhow::Result<()> {
         let ChangeArguments { finalize, cluster } = self;
-        let admin = cluster.admin(environment)?;
+        let admin = cluster.admin(environment)?.here();
         let request = TlsRequest { finalize, ..request };
-        let planned = match admin.plan_tls(&request).await {
+        let handover = admin.handover().await.ok();
+        let successor = handover.filter(|handover| handover.served_by == ServedBy::Another);
+        let here = if successor.is_some() { " --here" } else { "" };
+        if let Some(handover) = successor.filter(|_| !cluster.here) {
+            output::progress(format!(
+                "warning: another cluster has taken over, and has its own TLS settings. To change them too, repeat the \
+                 command with `--at {}`.",
+                handover.addresses.join(",")
+            ));
+        }
+        let request =
+            HttpRequest::post("/v1/tls", serde_json::to_vec(&request)?).header("content-type", "application/json");
+        let planned: Planned = match admin.http().send_explained(&request).await {
             // This is not an error, because a script may apply a setting again after a restore. In release 0.2.0, a
             // restore dropped the setting.
-            Err(client::Error::Problem(problem)) if problem.detail.contains(PlanSecurity::UNCHANGED) => {
+            Err(failed) if is_unchanged(&failed) => {
                 let text = "The cluster already has this setting. Nothing was changed.";
                 return cluster.print(&serde_json::json!({"unchanged": true}), text);
             }
-            planned => planned?,
+            response => response.map_err(client::Error::from)?.json()?,
         };
         let change = wait(&admin, environment, planned.change, cluster.json).await?;
         if cluster.json {
@@ -141,12 +155,20 @@ impl ChangeArguments {
         let last = change.history.last().map_or("", |event| event.what.as_str()).to_owned();
         match change.stage {
             Stage::Switched => output::line(format!(
-                "change {0}: {last}\n  to revert: seachange change revert {0}    to make permanent: seachange change finalize {0}",
+                "change {0}: {last}\n  to revert: seachange change revert {0}{here}    to make permanent: seachange change finalize {0}{here}",
                 change.id
             )),
             Stage::Finalized => output::line(format!("change {}: {last}", change.id)),
             _ => Err(CliError::new(Exit::Failed, format!("change {}: {last}", change.id), "").into()),
         }
+    }
+}
+
+fn is_unchanged(failed: &RequestError) -> bool {
+    match &failed.reason {
+        Some(reason) => reason == TlsRequest::UNCHANGED,
+        // Releases up to 0.3.0 send no reason.
+        None => failed.to_string().contains(PlanSecurity::UNCHANGED),
     }
 }
 
@@ -190,7 +212,7 @@ async fn query_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsI
 }
 
 async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let admin = cluster.admin(environment)?;
+    let admin = cluster.admin(environment)?.here();
     let info = admin.tls().await?;
     if cluster.json {
         return output::json(&info);
@@ -224,7 +246,7 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
 }
 
 async fn dry_run(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
-    let admin = cluster.admin(environment)?;
+    let admin = cluster.admin(environment)?.here();
     let blockers = query_members(&admin).await?.into_iter().filter_map(|(name, info)| {
         let Some(info) = info else {
             return Some(format!("{name} did not respond"));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use client::wire::{TokenRecord, TokenRequest};
 use environment::Environment;
 
+use super::revocation::report_clusters;
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
 use crate::cli::{home, output, quantity, secret_file};
@@ -65,8 +66,10 @@ impl Command {
                 cluster.print(&list, describe(&list.tokens, environment.clock.wall_ms()))
             }
             Command::Revoke { id, cluster } => {
-                let revoked = cluster.admin(&environment)?.revoke_token(&id).await?;
-                cluster.print(&revoked, format!("revoked token {id}"))
+                let admin = cluster.admin(&environment)?;
+                let revoked = admin.revoke_token_with_outcome(&id).await?;
+                let place = report_clusters(&admin, &revoked.clusters, "accept the token").await;
+                cluster.print(&revoked, format!("revoked token {id}{place}"))
             }
         }
     }

@@ -3,6 +3,7 @@
 mod collections;
 mod conclusion;
 mod peers;
+mod revocation;
 pub mod verification;
 
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, cluster};
 use crate::served::NodeProcess;
+use crate::wait::{until, until_some};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BALANCE: u64 = 1_000_000;
 const TRANSFER: &str = r#"{"from":"ada","to":"alan","amount":1}"#;
 
@@ -76,9 +77,10 @@ impl Load {
     /// Stops the clients, checks that no transfer failed, and returns the number of acknowledged transfers.
     async fn stop(&self, environment: &Environment) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
-        while self.running.load(Ordering::Relaxed) > 0 {
-            environment.sleep(POLL_INTERVAL).await;
-        }
+        until(environment, "the clients to stop", || {
+            self.running.load(Ordering::Relaxed) == 0
+        })
+        .await;
         assert_eq!(*self.failed.lock(), Vec::<String>::new());
         self.done.load(Ordering::Relaxed)
     }
@@ -92,10 +94,11 @@ impl Load {
 
     /// Waits until `count` more transfers have been acknowledged.
     async fn wait_for(&self, count: u64, environment: &Environment) {
-        let until = self.done.load(Ordering::Relaxed) + count;
-        while self.done.load(Ordering::Relaxed) < until {
-            environment.sleep(POLL_INTERVAL).await;
-        }
+        let total = self.done.load(Ordering::Relaxed) + count;
+        until(environment, "more transfers", || {
+            self.done.load(Ordering::Relaxed) >= total
+        })
+        .await;
     }
 }
 
@@ -295,7 +298,7 @@ async fn backup_before_takeover_needs_forced_reopen() {
     at_green.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
     let restored = NodeProcess::start(&position.path().join("restored"), "r", None);
     let line = CommandLine::at(restored.http().to_owned());
-    conclusion::until(&environment, "green's response", async || {
+    until_some(&environment, "green's response", async || {
         let wrong = line.error(1, "not_well", &["status", "--check"]);
         assert!(!wrong.contains("--force"), "{wrong}");
         (wrong.contains(&green.addresses()[0]) && !wrong.contains("reopen")).then_some(())
