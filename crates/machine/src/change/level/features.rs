@@ -153,6 +153,31 @@ mod tests {
     use super::*;
     use crate::{Catalog, LEVEL_MAX};
 
+    /// The level of the latest release.
+    const RELEASED: Level = Level(3);
+
+    #[test]
+    fn released_levels_keep_their_features() {
+        let released = Feature::ALL.iter().filter(|feature| feature.level() <= RELEASED);
+        let lines: Vec<_> = released
+            .map(|feature| format!("{} {feature:?}", feature.level()))
+            .collect();
+        let frozen: Vec<_> = include_str!("features.released.txt").lines().collect();
+        assert_eq!(lines, frozen, "a new feature belongs to a level above {RELEASED}");
+    }
+
+    #[test]
+    fn released_levels_gain_no_entry_kinds() {
+        let entries = crate::log::entry::tests::one_of_each().into_iter();
+        let released = entries.filter(|body| body.needs().is_none_or(|feature| feature.level() <= RELEASED));
+        let last = released.map(|body| body.number()).max();
+        assert_eq!(
+            last,
+            Some(70),
+            "a new kind requires a feature of a level above {RELEASED}"
+        );
+    }
+
     #[test]
     fn maximum_level_has_every_feature() {
         let at = |level| Catalog {

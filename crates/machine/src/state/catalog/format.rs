@@ -257,7 +257,8 @@ mod tests {
             contracts.upcasts contracts.events pins contracts.schemas contracts.differences retired retained_tables absent \
             changes cluster.settings cluster.members contracts.indexes indexes feeds contracts.moves moves expiring \
             contracts.config written cluster.service cluster.access cluster.security topics contracts.internal \
-            archived group";
+            archived group journals replications origins lineage topic_copies cluster.admission cluster.certificates \
+            cluster.backup_configurations cluster.scram_sha512 contracts.endpoints cluster.calls";
         let stored = stored_fields().collect::<Vec<_>>().join(" ");
         assert!(stored.starts_with(released), "{stored}");
     }
