@@ -19,13 +19,17 @@ pub struct Release {
 }
 
 pub const LATEST: Release = Release {
-    version: "0.2.0",
-    commit: "15550a6",
+    version: "0.3.0",
+    commit: "aa32723",
 };
-const ALL: [Release; 2] = [
+pub const ALL: [Release; 3] = [
     Release {
         version: "0.1.0",
         commit: "8014557",
+    },
+    Release {
+        version: "0.2.0",
+        commit: "15550a6",
     },
     LATEST,
 ];
@@ -35,31 +39,14 @@ const WAT_VERSION: &str = "1.254.0";
 /// Names a directory with prebuilt binaries, `seachange-COMMIT.xz`.
 const CACHE_VARIABLE: &str = "SEACHANGE_RELEASES";
 
-/// Provides `target/releases/COMMIT/seachange` for every release: from the cache if it is there, otherwise from source.
+/// Provides the binary of every release.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let cache = std::env::var_os(CACHE_VARIABLE).map(PathBuf::from);
-    for release in ALL {
-        let directory = root.join("target/releases").join(release.commit);
-        let binary = directory.join("seachange");
-        if binary.exists() {
-            continue;
-        }
-        fs::create_dir_all(&directory)?;
-        // Renamed when it is complete, so that an interrupted run leaves no truncated binary.
-        let partial = binary.with_extension("partial");
-        let name = format!("seachange-{}.xz", release.commit);
-        let cached = cache.as_ref().map(|cache| cache.join(name));
-        if let Some(cached) = cached.filter(|cached| cached.exists()) {
-            decompress(&cached, &partial)?;
-        } else if let Some(checkout) = release.check_out(root, &directory.join("source"))? {
-            eprintln!("releases: building {} from commit {}", release.version, release.commit);
-            checkout.build(&partial)?;
-        } else {
-            continue;
-        }
-        fs::rename(&partial, &binary)?;
-    }
-    Ok(())
+    ALL.into_iter().try_for_each(|release| release.provide(root))
+}
+
+/// Provides the binary of the latest release.
+pub fn provide_latest(root: &Path) -> anyhow::Result<()> {
+    LATEST.provide(root)
 }
 
 fn decompress(compressed: &Path, binary: &Path) -> anyhow::Result<()> {
@@ -70,6 +57,38 @@ fn decompress(compressed: &Path, binary: &Path) -> anyhow::Result<()> {
 }
 
 impl Release {
+    /// Returns the path at which the tests expect the binary.
+    pub fn binary(self, root: &Path) -> PathBuf {
+        self.directory(root).join("seachange")
+    }
+
+    fn directory(self, root: &Path) -> PathBuf {
+        root.join("target/releases").join(self.commit)
+    }
+
+    /// Takes the binary from the cache if it is there, and otherwise builds it from source.
+    fn provide(self, root: &Path) -> anyhow::Result<()> {
+        let binary = self.binary(root);
+        if binary.exists() {
+            return Ok(());
+        }
+        let directory = self.directory(root);
+        fs::create_dir_all(&directory)?;
+        // Renamed when it is complete, so that an interrupted run leaves no truncated binary.
+        let partial = binary.with_extension("partial");
+        let name = format!("seachange-{}.xz", self.commit);
+        let cached = std::env::var_os(CACHE_VARIABLE).map(|cache| Path::new(&cache).join(name));
+        if let Some(cached) = cached.filter(|cached| cached.exists()) {
+            decompress(&cached, &partial)?;
+        } else if let Some(checkout) = self.check_out(root, &directory.join("source"))? {
+            eprintln!("releases: building {} from commit {}", self.version, self.commit);
+            checkout.build(&partial)?;
+        } else {
+            return Ok(());
+        }
+        Ok(fs::rename(&partial, &binary)?)
+    }
+
     /// Replaces `directory` with the release's sources. Reports a skip and returns `None` if the clone lacks the commit.
     pub fn check_out(self, root: &Path, directory: &Path) -> anyhow::Result<Option<Checkout>> {
         let Release { version, commit } = self;

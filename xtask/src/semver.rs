@@ -22,9 +22,17 @@ const PARTLY_SUPPORTED: [(&str, &[&str]); 4] = [
     ("crates/environment/src/real/mod.rs", &[]),
     (
         "crates/credentials/src/lib.rs",
-        &["pub use files::", "pub use keeper::", "pub use network::"],
+        &[
+            "pub use files::",
+            "pub use network::",
+            "pub use tls_reloader::",
+            "pub use token_file::",
+        ],
     ),
-    ("crates/seachange/src/lib.rs", &["pub use "]),
+    (
+        "crates/seachange/src/lib.rs",
+        &["pub use host::", "pub use machine::", "pub use server::"],
+    ),
 ];
 
 /// Checks the named libraries, or all of them. Fails on any change that a minor release may not make.
