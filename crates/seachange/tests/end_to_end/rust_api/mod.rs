@@ -5,6 +5,7 @@
 mod release_0_1_0;
 mod release_0_2_0;
 mod release_0_2_0_modules;
+mod release_0_3_0;
 
 #[test]
 fn program_for_0_1_0_still_works() {
@@ -19,4 +20,9 @@ fn program_for_0_2_0_still_works() {
 #[test]
 fn modules_of_0_2_0_still_work() {
     release_0_2_0_modules::main().unwrap();
+}
+
+#[test]
+fn program_for_0_3_0_still_works() {
+    release_0_3_0::main().unwrap();
 }
