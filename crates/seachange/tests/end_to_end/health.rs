@@ -9,7 +9,7 @@ use environment::{Environment, real};
 use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, cluster, program, run, start_cluster};
-use crate::releases::{V0_1_0, V0_2_0};
+use crate::releases::{Release, V0_1_0, V0_2_0};
 use crate::served::json_of;
 use crate::wait::poll;
 
@@ -20,7 +20,7 @@ fn admin(cluster: &LocalCluster, node: usize, environment: &Environment) -> Admi
 /// Polls until the findings that concern the cluster's health have these codes and node names.
 async fn await_findings(admin: &Admin, expected: &[(HealthCode, Option<&str>)]) -> HealthReport {
     let environment = real::environment();
-    poll(environment, async || {
+    poll(&environment, async || {
         let report = admin.health().await.unwrap();
         let problems = report
             .findings
@@ -107,9 +107,10 @@ async fn metrics_are_sampled_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0 and release 0.2.0"]
 async fn older_nodes_are_checked_by_the_same_rules() {
     let environment = real::environment();
-    for released in [V0_1_0, V0_2_0].into_iter().filter_map(|release| release.binary()) {
+    for released in [V0_1_0, V0_2_0].map(Release::program) {
         let mut cluster = start_cluster(&released, 3, &[], &environment).await;
         let (admin, line) = (admin(&cluster, 0, &environment), CommandLine::of(&cluster));
         assert_eq!(admin.health().await.unwrap_err().code(), Code::NotFound);

@@ -4,8 +4,8 @@ use client::wire::{HealthCode, Stage, TlsRequest};
 use client::{Admin, Options};
 
 use crate::binary::{CommandLine, assert_mentions};
-use crate::releases::becomes_true;
 use crate::signed::{AuthenticatedCli, Certificates};
+use crate::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn change_proceeds_without_a_member() {
@@ -33,10 +33,10 @@ async fn change_proceeds_without_a_member() {
             .unwrap()
             .len()
     };
-    assert!(becomes_true(&environment, || blockers() == 1).await);
+    until(&environment, "one blocker", || blockers() == 1).await;
     line.ok(&["change", "proceed-without", &id, "c"]);
     let is_finalized = || line.json(&["change", "show", &id])["stage"] == Stage::Finalized.to_string();
-    assert!(becomes_true(&environment, is_finalized).await);
+    until(&environment, "the change to be finalized", is_finalized).await;
     let shown = line.ok(&["change", "show", &id]);
     assert!(!shown.contains("only TLS"), "this change did not require TLS: {shown}");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::binary::{program, run};
-use crate::releases::{V0_1_0, V0_2_0};
+use crate::releases::{V0_1_0, V0_2_0, V0_3_0};
 
 /// Checks that the TypeScript ledger reproduces a recording of the Rust ledger.
 fn assert_matches_recording(binary: &Path) {
@@ -19,9 +19,10 @@ fn assert_matches_recording(binary: &Path) {
 }
 
 #[test]
+#[ignore = "requires release 0.1.0 and release 0.2.0 and release 0.3.0"]
 fn typescript_ledger_runs_on_released_binaries() {
-    for binary in [V0_1_0, V0_2_0].into_iter().filter_map(|release| release.binary()) {
-        assert_matches_recording(&binary);
+    for release in [V0_1_0, V0_2_0, V0_3_0] {
+        assert_matches_recording(&release.program());
     }
 }
 

@@ -8,14 +8,13 @@ const BOOKS: [(&str, &str); 3] = [
     ("/books/documents/a", r#"{"n":2}"#),
 ];
 
-/// Returns a node with [`BOOKS`] at level 3, and one at level 2 if release 0.2.0 is available.
-async fn both_levels() -> (Vec<LocalCluster>, Environment) {
+/// Returns a node with [`BOOKS`] at the highest level.
+async fn with_books() -> (LocalCluster, Environment) {
     let (current, environment) = cluster(1).await;
     for (path, body) in BOOKS {
         Node::first(&current, &environment).ok("PUT", path, body).await;
     }
-    let upgraded = upgraded_from_0_2_0(&environment, &BOOKS).await;
-    ([current].into_iter().chain(upgraded).collect(), environment)
+    (current, environment)
 }
 
 impl Node {
@@ -55,38 +54,44 @@ impl Node {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_permanent_drop_deletes_nothing() {
-    let (clusters, environment) = both_levels().await;
-    for cluster in &clusters {
-        let node = Node::first(cluster, &environment);
-        // Apply rejects the manifest of the drop, because it omits this command.
-        node.edit_manifest(|manifest| {
-            manifest["commands"]
-                .as_array_mut()
-                .unwrap()
-                .push(json!({"name": "extra"}))
-        })
-        .await;
-        let (status, problem) = node.json("DELETE", "/books?for_good=true", "").await;
-        assert_eq!((status, &problem["code"]), (409, &json!("change_refused")), "{problem}");
-        let history = node.ok("GET", "/books/documents/a/versions", "").await;
-        assert_eq!(versions::numbers(&history), [2, 1]);
+    let (cluster, environment) = with_books().await;
+    check_rejected_drop(&cluster, &environment).await;
+}
 
-        node.edit_manifest(|manifest| drop(manifest["commands"].as_array_mut().unwrap().pop()))
-            .await;
-        assert_eq!(node.ok("DELETE", "/books?for_good=true", "").await["done"], true);
-        assert!(!node.has_table("books").await);
-        node.ok("PUT", "/books", "").await;
-        assert_eq!(node.json("GET", "/books/documents/a/versions", "").await.0, 404);
-    }
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
+async fn rejected_permanent_drop_deletes_nothing_at_level_2() {
+    let environment = environment::real::environment();
+    check_rejected_drop(&upgraded_from_0_2_0(&environment, &BOOKS).await, &environment).await;
+}
+
+async fn check_rejected_drop(cluster: &LocalCluster, environment: &Environment) {
+    let node = Node::first(cluster, environment);
+    // Apply rejects the manifest of the drop, because it omits this command.
+    node.edit_manifest(|manifest| {
+        manifest["commands"]
+            .as_array_mut()
+            .unwrap()
+            .push(json!({"name": "extra"}))
+    })
+    .await;
+    let (status, problem) = node.json("DELETE", "/books?for_good=true", "").await;
+    assert_eq!((status, &problem["code"]), (409, &json!("change_refused")), "{problem}");
+    let history = node.ok("GET", "/books/documents/a/versions", "").await;
+    assert_eq!(versions::numbers(&history), [2, 1]);
+
+    node.edit_manifest(|manifest| drop(manifest["commands"].as_array_mut().unwrap().pop()))
+        .await;
+    assert_eq!(node.ok("DELETE", "/books?for_good=true", "").await["done"], true);
+    assert!(!node.has_table("books").await);
+    node.ok("PUT", "/books", "").await;
+    assert_eq!(node.json("GET", "/books/documents/a/versions", "").await.0, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_permanent_drop_is_completed() {
-    let (cluster, environment) = cluster(1).await;
+    let (cluster, environment) = with_books().await;
     let node = Node::first(&cluster, &environment);
-    for (path, body) in BOOKS {
-        node.ok("PUT", path, body).await;
-    }
     // The drop is decided, and no document has been deleted yet.
     let payload = json!({"collection": "books", "timer": "drop/books"});
     let timer = json!({"at_ms": 4_102_444_800_000_u64, "command": "clear_dropped", "payload": payload});
@@ -124,19 +129,28 @@ async fn interrupted_permanent_drop_is_completed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recreation_validates_retained_documents() {
-    let (clusters, environment) = both_levels().await;
-    for cluster in &clusters {
-        let node = Node::first(cluster, &environment);
-        node.ok("DELETE", "/books", "").await;
-        let version = node.application().await["in_force"].take();
-        let (status, problem) = node.json("PUT", "/books", r#"{"schema":{"required":["title"]}}"#).await;
-        assert_eq!(
-            (status, &problem["code"]),
-            (422, &json!("document_invalid")),
-            "{problem}"
-        );
-        assert_eq!(node.application().await["in_force"], version);
-        node.ok("PUT", "/books", r#"{"schema":{"required":["n"]}}"#).await;
-        assert_eq!(node.ok("GET", "/books/documents/a", "").await["n"], 2);
-    }
+    let (cluster, environment) = with_books().await;
+    check_recreation(&cluster, &environment).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
+async fn recreation_validates_retained_documents_at_level_2() {
+    let environment = environment::real::environment();
+    check_recreation(&upgraded_from_0_2_0(&environment, &BOOKS).await, &environment).await;
+}
+
+async fn check_recreation(cluster: &LocalCluster, environment: &Environment) {
+    let node = Node::first(cluster, environment);
+    node.ok("DELETE", "/books", "").await;
+    let version = node.application().await["in_force"].take();
+    let (status, problem) = node.json("PUT", "/books", r#"{"schema":{"required":["title"]}}"#).await;
+    assert_eq!(
+        (status, &problem["code"]),
+        (422, &json!("document_invalid")),
+        "{problem}"
+    );
+    assert_eq!(node.application().await["in_force"], version);
+    node.ok("PUT", "/books", r#"{"schema":{"required":["n"]}}"#).await;
+    assert_eq!(node.ok("GET", "/books/documents/a", "").await["n"], 2);
 }

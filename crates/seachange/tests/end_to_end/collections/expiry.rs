@@ -1,6 +1,5 @@
 //! Changes of expiry rules, and the upgrade of collections that 0.2.0 created.
 
-use std::time::Duration;
 
 use machine::Digest;
 
@@ -8,6 +7,7 @@ use super::*;
 use crate::binary::{app, program, start_cluster};
 use crate::releases::V0_2_0;
 use crate::served::json_of;
+use crate::wait::wait_until;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
@@ -89,23 +89,14 @@ async fn longer_retention_reaches_existing_versions() {
     let history = || line.ok(&["watch", "documents", "history", "--once", "--json"]);
     assert!(history().contains("expires_at_ms"));
     node.ok("PUT", "/logs", r#"{"versions":3}"#).await;
-    eventually(&environment, async || !history().contains("expires_at_ms")).await;
+    wait_until(&environment, async || !history().contains("expires_at_ms")).await;
     node.ok("GET", "/logs/documents/a?version=1", "").await;
 }
 
-async fn eventually(environment: &Environment, condition: impl AsyncFn() -> bool) {
-    let poll = async {
-        while !condition().await {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let reached = environment::timeout(environment, Duration::from_secs(60), poll).await;
-    assert!(reached.is_ok(), "the condition was not reached");
-}
-
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn module_is_upgraded_at_level_3() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 1, &[], &environment).await;
     let node = Node::first(&cluster, &environment);
@@ -144,11 +135,11 @@ async fn module_is_upgraded_at_level_3() {
     assert!(runs("level-2/documents.wasm"));
     assert_eq!(node.lifetimes("logs").await, "before=never by-rule=1d explicit=2100");
 
-    eventually(&environment, async || line.run(&["level", "raise"]).code == 0).await;
+    wait_until(&environment, async || line.run(&["level", "raise"]).code == 0).await;
     // The upgrade extends lifetimes to the current rule, and shortens none.
     let upgraded = "before=never by-rule=5d explicit=2100";
-    eventually(&environment, async || node.lifetimes("logs").await == upgraded).await;
-    eventually(&environment, async || runs("documents.wasm")).await;
+    wait_until(&environment, async || node.lifetimes("logs").await == upgraded).await;
+    wait_until(&environment, async || runs("documents.wasm")).await;
     node.ok("PUT", &long_id, "2").await;
     assert_eq!(node.ok("GET", &format!("{long_id}?version=1"), "").await, 1);
     node.ok("DELETE", &long_id, "").await;

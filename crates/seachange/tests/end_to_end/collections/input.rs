@@ -76,13 +76,12 @@ async fn json_routes_reject_other_media_types() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn watch_parses_deepest_stored_schema() {
     let environment = environment::real::environment();
     let schema = format!("{}true{}", r#"{"not":"#.repeat(123), "}".repeat(123));
     let rules = format!(r#"{{"schema":{schema}}}"#);
-    let Some(cluster) = upgraded_from_0_2_0(&environment, &[("/deep", &rules)]).await else {
-        return;
-    };
+    let cluster = upgraded_from_0_2_0(&environment, &[("/deep", &rules)]).await;
     let mut watch = Admin::new(environment, Options::new(cluster.addresses()))
         .unwrap()
         .watch();

@@ -17,11 +17,12 @@ use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, cluster, program, start_cluster};
 use crate::releases::V0_2_0;
+use crate::wait::wait_until;
 
 /// Starts a node of 0.2.0, sends it a `PUT` for each path under `/v1/collections`, and restarts it with the current binary.
-/// It is then at level 2. Returns `None` if the release is not available.
-pub async fn upgraded_from_0_2_0(environment: &Environment, puts: &[(&str, &str)]) -> Option<LocalCluster> {
-    let mut cluster = start_cluster(&V0_2_0.binary()?, 1, &[], environment).await;
+/// It is then at level 2.
+pub async fn upgraded_from_0_2_0(environment: &Environment, puts: &[(&str, &str)]) -> LocalCluster {
+    let mut cluster = start_cluster(&V0_2_0.program(), 1, &[], environment).await;
     let node = Node::first(&cluster, environment);
     for (path, body) in puts {
         node.ok("PUT", path, body).await;
@@ -29,17 +30,7 @@ pub async fn upgraded_from_0_2_0(environment: &Environment, puts: &[(&str, &str)
     assert!(cluster.stop_node(0).await.unwrap().success());
     cluster.set_program(0, program());
     cluster.restart(0).await.unwrap();
-    Some(cluster)
-}
-
-async fn wait_until(environment: &Environment, condition: impl AsyncFn() -> bool) {
-    let poll = async {
-        while !condition().await {
-            environment.sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    let reached = environment::timeout(environment, std::time::Duration::from_secs(60), poll).await;
-    assert!(reached.is_ok(), "the condition was not reached");
+    cluster
 }
 
 /// An HTTP client for one node of a cluster.

@@ -71,14 +71,13 @@ async fn json_patch_is_atomic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn data_of_0_2_0_survives_the_new_module() {
     let environment = environment::real::environment();
     let schema = r##"{"schema":{"properties":{"n":{"$id":"n","$ref":"#/$defs/a%20b"}},"$defs":{"a%20b":{"minimum":1}}},
         "indexes":[{"name":"tags","fields":["tags/*"]}]}"##;
     let puts = [("/old", schema), ("/old/documents/a", r#"{"n":1,"tags":["x"]}"#)];
-    let Some(cluster) = upgraded_from_0_2_0(&environment, &puts).await else {
-        return;
-    };
+    let cluster = upgraded_from_0_2_0(&environment, &puts).await;
     let node = Node::first(&cluster, &environment);
     let patch = async |value: u32| {
         let patch = json!([{"op": "replace", "path": "/n", "value": value}]).to_string();

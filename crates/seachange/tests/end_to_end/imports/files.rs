@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::{Site, import};
 use crate::binary::{assert_mentions, start_cluster};
-use crate::releases::{V0_2_0, becomes_true};
+use crate::releases::V0_2_0;
 use crate::timers::Alarm;
+use crate::wait::until;
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada Lovelace","balance":100}"#;
 
@@ -106,7 +107,7 @@ async fn export_lists_what_it_omits() {
     assert_eq!(std::fs::read_to_string(&file).unwrap().lines().count(), 2);
 
     let has_failed = || line.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
-    assert!(becomes_true(&site.environment, has_failed).await);
+    until(&site.environment, "the failure", has_failed).await;
     let omissions = site.omissions("alarm", &[]);
     let omissions = omissions.as_array().unwrap().iter().filter(|it| it[0] != "stream");
     let expected = json!([
@@ -179,8 +180,9 @@ async fn retired_cluster_warns_of_stale_export() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn released_node_rejects_only_extended_rows() {
-    let Some(binary) = V0_2_0.binary() else { return };
+    let binary = V0_2_0.program();
     let environment = environment::real::environment();
     let site = Site::of(start_cluster(&binary, 1, &[], &environment).await, environment);
     site.line.install("ledger-1");

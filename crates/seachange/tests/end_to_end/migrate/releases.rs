@@ -1,12 +1,13 @@
-//! Migrations from and to the released binaries, which have only the feed engine.
+//! Migrations from and to releases before 0.3.0, which lack the journal engine.
 
 use super::import;
 use crate::binary::{CommandLine, assert_mentions, cluster, start_cluster};
 use crate::releases::{V0_1_0, V0_2_0};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn feed_engine_refuses_what_it_cannot_do() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let (green, environment) = cluster(1).await;
     let blue = start_cluster(&old, 1, &[], &environment).await;
     let (source, target) = (CommandLine::of(&blue), CommandLine::of(&green));
@@ -33,8 +34,9 @@ async fn feed_engine_refuses_what_it_cannot_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn source_at_level_1_is_refused() {
-    let Some(old) = V0_1_0.binary() else { return };
+    let old = V0_1_0.program();
     let (green, environment) = cluster(1).await;
     let blue = start_cluster(&old, 1, &[], &environment).await;
     CommandLine::of(&blue).install("ledger-1");

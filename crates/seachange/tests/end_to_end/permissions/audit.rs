@@ -50,10 +50,9 @@ async fn recorded(node: &Secured, address: &str, method: &str, path: &str, body:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn rejections_are_recorded_as_in_0_2_0() {
-    let Some(mut node) = Secured::start_mixed(2).await else {
-        return;
-    };
+    let mut node = Secured::start_mixed(2).await;
     node.add(WRITER, &["send documents"]).await;
     let change = node.get("/v1/changes").await["changes"][0]["id"].to_string();
     node.admin("PUT", "/v1/collections/books", &Value::Null).await;
@@ -117,4 +116,18 @@ async fn rejections_are_recorded_at_the_latest_level() {
         let fields = ["entry", "right", "outcome", "code"].map(|field| event[field].as_str().unwrap());
         assert_eq!(fields, [entry, right, "refused", "permission_denied"], "{path}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_can_preview_a_level_raise() {
+    let mut node = Secured::start(&[], &[]).await;
+    node.add("reader", &[]).await;
+    let raise = async |principal: &str, dry_run: bool| {
+        let request = super::request("POST", "/v1/level/raise", format!(r#"{{"dry_run":{dry_run}}}"#));
+        node.send(principal, request).await
+    };
+    assert_eq!(raise("reader", true).await.body, raise(super::ADMIN, true).await.body);
+    assert!(node.audit("reader").await.is_empty());
+    assert_eq!(raise("reader", false).await.status, 403);
+    assert_eq!(raise(machine::ANONYMOUS, true).await.status, 401);
 }

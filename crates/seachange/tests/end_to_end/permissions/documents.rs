@@ -56,11 +56,10 @@ async fn rule_changes_reveal_no_documents() {
 
 /// At level 2, apply checks only the name of a command, so the HTTP server must check whose file a chunk belongs to.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn batched_chunks_need_write_at_level_2() {
     let environment = environment::real::environment();
-    let Some(cluster) = upgraded_from_0_2_0(&environment, &[("/pay", "")]).await else {
-        return;
-    };
+    let cluster = upgraded_from_0_2_0(&environment, &[("/pay", "")]).await;
     let data = cluster.nodes()[0].data().display().to_string();
     let token = CommandLine::of(&cluster).ok(&["access", "begin", "--data", &data]);
     let mut node = Secured {

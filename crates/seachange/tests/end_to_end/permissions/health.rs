@@ -27,10 +27,16 @@ fn assert_all_measured(report: &HealthReport, members: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_queried_with_the_callers_token() {
-    let mut node = match Secured::start_mixed(2).await {
-        Some(mixed) => mixed,
-        None => Secured::secure(cluster(2).await.0).await,
-    };
+    check_member_queries(Secured::secure(cluster(2).await.0).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
+async fn members_of_0_2_0_are_queried_with_the_callers_token() {
+    check_member_queries(Secured::start_mixed(2).await).await;
+}
+
+async fn check_member_queries(mut node: Secured) {
     node.add("gateway", &[]).await;
     assert_all_measured(&health(&node, "gateway").await, 2);
 

@@ -8,7 +8,6 @@ mod routes;
 mod takeover;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use client::wire::HERE_HEADER;
 use client::{Http, HttpRequest, HttpResponse, Options};
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::releases::V0_2_0;
 use crate::served::json_of;
+use crate::wait::poll;
 
 const ADMIN: &str = "admin";
 /// Grants to read and write the collection `books`.
@@ -44,10 +44,9 @@ impl Secured {
         Secured::secure(cluster).await
     }
 
-    /// Starts `nodes` nodes of 0.2.0 with `ledger-1`, and upgrades all but the last one. The cluster stays at level 2. Returns
-    /// `None` if that release is not available.
-    async fn start_mixed(nodes: usize) -> Option<Secured> {
-        let released = V0_2_0.binary()?;
+    /// Starts `nodes` nodes of 0.2.0 with `ledger-1`, and upgrades all but the last one. The cluster stays at level 2.
+    async fn start_mixed(nodes: usize) -> Secured {
+        let released = V0_2_0.program();
         let cluster = start_cluster(&released, nodes, &[], &environment::real::environment()).await;
         CommandLine::of(&cluster).install("ledger-1");
         let mut secured = Secured::secure(cluster).await;
@@ -55,10 +54,10 @@ impl Secured {
             assert!(secured.cluster.stop_node(node).await.unwrap().success());
             secured.cluster.set_program(node, program());
             secured.cluster.restart(node).await.unwrap();
-            let has_registered = |level: &Value| level["nodes"][node]["knows"] == 3;
+            let has_registered = |level: &Value| level["nodes"][node]["knows"] == machine::LEVEL_MAX.0;
             secured.wait_until("/v1/level", has_registered).await;
         }
-        Some(secured)
+        secured
     }
 
     /// Creates the first administrator, and requires credentials.
@@ -134,15 +133,12 @@ impl Secured {
 
     /// Repeats a read until it succeeds with a response that `is_expected`.
     async fn wait_until(&self, path: &str, is_expected: impl Fn(&Value) -> bool) {
-        let environment = environment::real::environment();
-        for _ in 0..1200 {
+        poll(&environment::real::environment(), async || {
             let response = self.send(ADMIN, here(request("GET", path, ""))).await;
-            if response.status == 200 && is_expected(&response.json().unwrap()) {
-                return;
-            }
-            environment.sleep(Duration::from_millis(25)).await;
-        }
-        panic!("{path} never had the expected response: {}", self.get(path).await);
+            let is_done = response.status == 200 && is_expected(&response.json().unwrap());
+            is_done.then_some(()).ok_or_else(|| format!("{path}: {response:?}"))
+        })
+        .await;
     }
 
     /// Returns the events of the audit stream that record a request of `principal`.

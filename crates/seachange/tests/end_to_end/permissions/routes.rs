@@ -338,10 +338,9 @@ async fn every_route_permits_only_its_roles() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn level_and_member_routes_permit_only_their_roles() {
-    let Some(mut node) = Secured::start_mixed(3).await else {
-        return;
-    };
+    let mut node = Secured::start_mixed(3).await;
     node.cluster.stop_node(2).await.unwrap();
     let has_leader = |members: &Value| matches!(members["leader"].as_u64(), Some(1 | 2));
     node.wait_until("/v1/members", has_leader).await;

@@ -2,21 +2,29 @@
 
 use serde_json::Value;
 
-use super::{Release, V0_1_0, V0_2_0, ok};
+use super::{Release, V0_1_0, V0_2_0, V0_3_0, ok};
 use crate::binary::{app, program, start_cluster};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn command_lines_interoperate_with_0_1_0() {
     check(V0_1_0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn command_lines_interoperate_with_0_2_0() {
     check(V0_2_0).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.3.0"]
+async fn command_lines_interoperate_with_0_3_0() {
+    check(V0_3_0).await;
+}
+
 async fn check(release: Release) {
-    let Some(old) = release.binary() else { return };
+    let old = release.program();
     let (ledger_1, ledger_2) = (
         app("ledger-1").display().to_string(),
         app("ledger-2").display().to_string(),

@@ -2,8 +2,9 @@
 
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{V0_1_0, becomes_true, replace};
+use super::{V0_1_0, replace};
 use crate::binary::{CommandLine, RunningCommand, assert_mentions, program, start_cluster};
+use crate::wait::until;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -19,8 +20,9 @@ fn is_held(cluster: &LocalCluster, node: usize) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn roll_holds_level_and_checks_versions() {
-    let Some(old) = V0_1_0.binary() else { return };
+    let old = V0_1_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     let line = CommandLine::of(&cluster);
@@ -57,8 +59,9 @@ async fn roll_holds_level_and_checks_versions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn hold_survives_rollback_of_all_nodes() {
-    let Some(old) = V0_1_0.binary() else { return };
+    let old = V0_1_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 1, &[], &environment).await;
     let line = CommandLine::of(&cluster);
@@ -73,14 +76,17 @@ async fn hold_survives_rollback_of_all_nodes() {
         }
     };
     replace(&mut cluster, 0, program()).await;
-    assert!(becomes_true(&environment, || line.ok(&["level", "show"]).contains("permanently in")).await);
+    until(&environment, "the countdown", || {
+        line.ok(&["level", "show"]).contains("permanently in")
+    })
+    .await;
     for (step, held) in [("hold", true), ("release", false)] {
         line.ok(&["level", step]);
-        assert!(becomes_true(&environment, || file.exists() == held).await);
+        until(&environment, "the saved hold", || file.exists() == held).await;
         replace(&mut cluster, 0, &old).await;
-        assert!(becomes_true(&environment, registered("0.1.0")).await);
+        until(&environment, "the registration", registered("0.1.0")).await;
         replace(&mut cluster, 0, program()).await;
-        assert!(becomes_true(&environment, registered(VERSION)).await);
+        until(&environment, "the registration", registered(VERSION)).await;
         assert_eq!(is_held(&cluster, 0), held, "after level {step}");
     }
     cluster.stop().await;

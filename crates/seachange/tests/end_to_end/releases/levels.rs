@@ -1,20 +1,20 @@
 //! Raising the level of a cluster that was created by a released binary.
 
 use std::path::Path;
-use std::process::Command;
 
 use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{V0_1_0, V0_2_0, assert_converged, becomes_true, install, ok, open_account, replace};
+use super::{V0_1_0, V0_2_0, V0_3_0, assert_converged, install, ok, open_account, replace};
 use crate::binary::{CommandLine, app, program, run, start_cluster};
-use crate::served::json_of;
+use crate::served::{json_of, serve};
+use crate::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0 and release 0.2.0"]
 async fn level_rises_from_1_to_3() {
-    let (Some(first), Some(second)) = (V0_1_0.binary(), V0_2_0.binary()) else {
-        return;
-    };
+    let first = V0_1_0.program();
+    let second = V0_2_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&first, 3, &[], &environment).await;
     install(&first, &cluster, "ledger-1");
@@ -69,16 +69,35 @@ async fn level_rises_from_1_to_3() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.3.0"]
+async fn level_rises_from_3_to_4() {
+    let old = V0_3_0.program();
+    let environment = environment::real::environment();
+    let mut cluster = start_cluster(&old, 3, &[], &environment).await;
+    install(&old, &cluster, "ledger-1");
+    open_account(&old, &cluster, "ada");
+    for node in 0..3 {
+        if node > 0 {
+            assert_raise_is_blocked(&cluster, &environment, 3).await;
+        }
+        replace(&mut cluster, node, program()).await;
+    }
+    assert_hold_survives_rollback(&mut cluster, &environment, &old).await;
+    assert_eq!(json_of(&ok(&old, &cluster, &["level", "raise", "--json"]))["level"], 4);
+    open_account(&old, &cluster, "bob");
+    assert_locked_out(&mut cluster, &old, 3).await;
+    let total = json_of(&ok(&old, &cluster, &["query", "ledger", "total"]));
+    assert_eq!(total["balance"], 2000);
+    cluster.stop().await;
+}
+
 /// Waits until node 0 refuses a raise because a member knows only `level`. Members register after they have started.
 async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environment, level: u16) {
     let line = CommandLine::at(cluster.nodes()[0].http().to_owned());
     let reason = format!("levels up to {level}");
     let is_blocked = || line.run(&["level", "raise", "--dry-run"]).err.contains(&reason);
-    assert!(
-        becomes_true(environment, is_blocked).await,
-        "{}",
-        line.ok(&["level", "show"])
-    );
+    until(environment, "a blocked raise", is_blocked).await;
     assert!(line.fails(1, &["level", "raise"]).contains(&reason));
 }
 
@@ -87,11 +106,7 @@ async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environme
 async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: &Environment, old: &Path) {
     let line = CommandLine::of(cluster);
     let can_rise = || line.run(&["level", "raise", "--dry-run"]).code == 0;
-    assert!(
-        becomes_true(environment, can_rise).await,
-        "{}",
-        line.ok(&["level", "show"])
-    );
+    until(environment, "the members to support the next level", can_rise).await;
     line.ok(&["level", "hold"]);
     let leader = cluster.leader().await.unwrap();
     replace(cluster, leader, old).await;
@@ -99,20 +114,14 @@ async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: 
     assert_eq!(json_of(&line.ok(&["level", "show", "--json"]))["held"], true);
     line.fails(1, &["level", "raise"]);
     line.ok(&["level", "release"]);
-    assert!(
-        becomes_true(environment, can_rise).await,
-        "{}",
-        line.ok(&["level", "show"])
-    );
+    until(environment, "the members to support the next level", can_rise).await;
 }
 
 /// Checks that `old`, which knows only `level`, can neither join the cluster nor start on a member's data.
 async fn assert_locked_out(cluster: &mut LocalCluster, old: &Path, level: u16) {
     assert_converged(cluster).await;
     let data = tempfile::tempdir().unwrap();
-    let mut newcomer = Command::new(old);
-    newcomer.args(["serve", "--name", "d", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
-    newcomer.arg("--data").arg(data.path());
+    let mut newcomer = serve(old, data.path(), &["--name", "d"]);
     let refused = run(newcomer.args(["--join", cluster.nodes()[0].peer()]));
     let reason = format!("levels up to {level}");
     assert!(refused.code != 0 && refused.err.contains(&reason), "{refused:?}");

@@ -12,11 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use environment::Environment;
 use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{app, program, run};
-use crate::prerequisites::skip;
 
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
@@ -26,18 +24,20 @@ pub struct Release(&'static str);
 
 pub const V0_1_0: Release = Release("8014557");
 pub const V0_2_0: Release = Release("15550a6");
+pub const V0_3_0: Release = Release("aa32723");
 
 impl Release {
-    /// Returns the path of the binary. If it is missing, reports the current test as skipped and returns `None`.
-    pub fn binary(self) -> Option<PathBuf> {
+    /// Returns the path of the binary, and panics if it is missing. Mark the calling test with
+    /// `#[ignore = "requires release VERSION"]`.
+    pub fn program(self) -> PathBuf {
         let target = program().ancestors().nth(2).expect("a target directory");
         let path = target.join("releases").join(self.0).join("seachange");
-        if !path.exists() {
-            let reason = format!("{} does not exist. Run `cargo xtask releases`.", path.display());
-            skip(std::thread::current().name().unwrap_or("a test"), reason).unwrap();
-            return None;
-        }
-        Some(path)
+        assert!(
+            path.exists(),
+            "{} does not exist. Run `cargo xtask releases`.",
+            path.display()
+        );
+        path
     }
 }
 
@@ -66,16 +66,6 @@ async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
     assert!(cluster.stop_node(node).await.unwrap().success());
     cluster.set_program(node, binary);
     cluster.restart(node).await.unwrap();
-}
-
-/// Returns whether the condition becomes true within `SETTLE_MAX`.
-pub async fn becomes_true(environment: &Environment, condition: impl Fn() -> bool) -> bool {
-    let waited = environment::timeout(environment, SETTLE_MAX, async {
-        while !condition() {
-            environment.sleep(Duration::from_millis(20)).await;
-        }
-    });
-    waited.await.is_ok()
 }
 
 async fn assert_converged(cluster: &LocalCluster) {

@@ -1,4 +1,4 @@
-//! The command line of 0.2.0 with a cluster that uses everything that was added since.
+//! Released command lines with a cluster that uses everything that was added after 0.2.0.
 //!
 //! To cover a new feature, add a [`Step`] that makes the cluster use it. If the feature changes the response of a
 //! command that [`use_released_command_line`] does not run yet, add that command too.
@@ -9,10 +9,11 @@ use futures::future::LocalBoxFuture;
 use machine::{Feature, LEVEL_MAX, Level};
 use seachange::demo::local_cluster::LocalCluster;
 
-use super::{V0_2_0, install, ok, open_account};
+use super::{Release, V0_2_0, V0_3_0, install, ok, open_account};
 use crate::binary::{app, program, start_cluster};
 use crate::served::json_of;
 
+/// The level of the oldest release that is tested here.
 const RELEASED_LEVEL: Level = Level(2);
 
 /// Changes the cluster with the current command line. Each step starts from the cluster that the previous one left.
@@ -110,7 +111,7 @@ const STEPS: &[Step] = &[
         features: &[Feature::Admission, Feature::Revocation],
         run: |cluster| Box::pin(restrict_and_revoke(cluster)),
     },
-    // The released command line refuses to back up offloaded segments, so this step only makes segments small.
+    // The command line of 0.2.0 refuses to back up offloaded segments, so this step only makes segments small.
     Step {
         name: "tiering",
         features: &[Feature::TieredStorage],
@@ -348,8 +349,19 @@ fn every_new_feature_has_a_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_command_line_works_with_new_features() {
-    let Some(old) = V0_2_0.binary() else { return };
+#[ignore = "requires release 0.2.0"]
+async fn command_line_of_0_2_0_works_with_new_features() {
+    check(V0_2_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.3.0"]
+async fn command_line_of_0_3_0_works_with_new_features() {
+    check(V0_3_0).await;
+}
+
+async fn check(release: Release) {
+    let old = release.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(program(), 3, &crate::kafka::PORT, &environment).await;
     install(&old, &cluster, "ledger-1");

@@ -4,10 +4,11 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{Release, V0_1_0, V0_2_0, assert_converged, becomes_true, install, ok, open_account, replace};
+use super::{Release, V0_1_0, V0_2_0, V0_3_0, assert_converged, install, ok, open_account, replace};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
 use crate::signed::{AuthenticatedCli, Certificates};
+use crate::wait::until;
 
 /// Node 0 starts as the leader, and is replaced first, second or last. The two followers are interchangeable.
 const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [2, 0, 1], [1, 2, 0]];
@@ -15,27 +16,43 @@ const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [2, 0, 1], [1, 2, 0]];
 const ROUNDS: usize = 15;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn upgrade_from_0_1_0_loses_no_command() {
     upgrade_under_load(V0_1_0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn upgrade_from_0_2_0_loses_no_command() {
     upgrade_under_load(V0_2_0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.3.0"]
+async fn upgrade_from_0_3_0_loses_no_command() {
+    upgrade_under_load(V0_3_0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn rollback_to_0_1_0_keeps_all_data() {
     upgrade_and_roll_back(V0_1_0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn rollback_to_0_2_0_keeps_all_data() {
     upgrade_and_roll_back(V0_2_0).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.3.0"]
+async fn rollback_to_0_3_0_keeps_all_data() {
+    upgrade_and_roll_back(V0_3_0).await;
+}
+
 async fn upgrade_under_load(release: Release) {
-    let Some(old) = release.binary() else { return };
+    let old = release.program();
     let environment = environment::real::environment();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("flights.ndjson");
@@ -84,7 +101,7 @@ async fn upgrade_under_load(release: Release) {
 
 /// Checks that the release can read the log, state, snapshots and backups that this version writes at the release's level.
 async fn upgrade_and_roll_back(release: Release) {
-    let Some(old) = release.binary() else { return };
+    let old = release.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
@@ -100,7 +117,7 @@ async fn upgrade_and_roll_back(release: Release) {
     // The old release must open directories that contain compiled modules.
     for node in cluster.nodes() {
         let cache = node.data().join(node::MODULE_CACHE_DIRECTORY);
-        assert!(becomes_true(&environment, || cache.exists()).await);
+        until(&environment, "the module cache", || cache.exists()).await;
     }
     for node in 0..3 {
         load.wait_for_progress().await;
@@ -125,10 +142,9 @@ async fn upgrade_and_roll_back(release: Release) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.1.0"]
 async fn upgrade_and_securing_of_0_1_0_fail_no_request() {
-    let Some(old) = V0_1_0.binary() else {
-        return;
-    };
+    let old = V0_1_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 3, &[], &environment).await;
     install(&old, &cluster, "ledger-1");
@@ -145,7 +161,10 @@ async fn upgrade_and_securing_of_0_1_0_fail_no_request() {
     secure.wait_for_progress().await;
     let mut sent = plain.end().await;
     let anonymous = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
-    assert!(becomes_true(&environment, || anonymous.run(&["level", "raise"]).code == 0).await);
+    until(&environment, "the level to rise", || {
+        anonymous.run(&["level", "raise"]).code == 0
+    })
+    .await;
     secure.wait_for_progress().await;
     let admin = certificates.administrator(&cluster, 0, "admin");
     admin.ok(&["role", "give", "client", "ada"]);

@@ -6,9 +6,10 @@ use machine::limits::RECENT_VERSIONS_RETAINED;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::json;
 
-use super::{V0_2_0, becomes_true, install, ok, replace};
+use super::{V0_2_0, install, ok, replace};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::served::json_of;
+use crate::wait::until;
 
 /// Sends a PUT below `/v1/collections` to the first node, and returns the status.
 async fn put(cluster: &LocalCluster, environment: &Environment, path: &str, body: &str) -> u16 {
@@ -74,8 +75,9 @@ fn assert_revert_warns(line: &CommandLine, change: &str, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn revert_of_unchecked_split_warns() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 1, &[], &environment).await;
     let line = CommandLine::of(&cluster);
@@ -86,9 +88,12 @@ async fn revert_of_unchecked_split_warns() {
     let change = split_with_partial_row(&line, 3);
     replace(&mut cluster, 0, program()).await;
     let line = CommandLine::of(&cluster);
-    assert!(becomes_true(&environment, || line.run(&["level", "raise"]).code == 0).await);
+    until(&environment, "the level to rise", || {
+        line.run(&["level", "raise"]).code == 0
+    })
+    .await;
     let is_found = || line.ok(&["app", "show", "resources"]).contains("partial documents");
-    assert!(becomes_true(&environment, is_found).await);
+    until(&environment, "the search for partial rows", is_found).await;
     line.ok(&["change", "approve", &change]);
     assert_revert_warns(&line, &change, "before level 3");
 
@@ -100,8 +105,9 @@ async fn revert_of_unchecked_split_warns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn node_reports_revert_of_unchecked_split() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 1, &[], &environment).await;
     let line = CommandLine::of(&cluster);
@@ -122,13 +128,14 @@ async fn node_reports_revert_of_unchecked_split() {
         "{body}"
     );
     // The log does not depend on who requested the revert, so this also covers automatic reverts.
-    assert!(becomes_true(&environment, || cluster.log_ends().contains(remedy)).await);
+    until(&environment, "the warning", || cluster.log_ends().contains(remedy)).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn deep_schemas_duplicates_and_versions_survive_the_upgrade() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let mut cluster = start_cluster(&old, 1, &[], &environment).await;
     create_links(&cluster, &environment).await;
@@ -147,14 +154,16 @@ async fn deep_schemas_duplicates_and_versions_survive_the_upgrade() {
 
     replace(&mut cluster, 0, program()).await;
     let line = CommandLine::of(&cluster);
-    assert!(becomes_true(&environment, || line.run(&["level", "raise"]).code == 0).await);
+    until(&environment, "the level to rise", || {
+        line.run(&["level", "raise"]).code == 0
+    })
+    .await;
     let show = || line.ok(&["app", "show", "documents"]);
-    assert!(
-        becomes_true(&environment, || show().contains(r#""b" conflicts with "a""#)).await,
-        "{}",
-        show()
-    );
-    assert!(becomes_true(&environment, || line.run(&["status"]).code == 0).await);
+    until(&environment, "the conflict", || {
+        show().contains(r#""b" conflicts with "a""#)
+    })
+    .await;
+    until(&environment, "a status response", || line.run(&["status"]).code == 0).await;
     assert!(line.run(&["status"]).out.contains("unique index url"));
     assert_eq!(put(&cluster, &environment, "links/documents/c", duplicate).await, 409);
     assert_eq!(put(&cluster, &environment, "links/documents/b", duplicate).await, 200);

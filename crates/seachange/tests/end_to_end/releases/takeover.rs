@@ -1,18 +1,22 @@
-//! Takeovers between a cluster of 0.2.0 and a cluster of this version, at different levels.
+//! Takeovers between a cluster of a release and a cluster of this version, at different levels.
+
+use std::path::Path;
 
 use client::wire::TakeoverFindingStatus;
 use client::{Admin, Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
-use super::{V0_2_0, becomes_true, install, ok, open_account, replace};
+use super::{V0_2_0, V0_3_0, install, ok, open_account, replace};
 use crate::binary::{CommandLine, assert_mentions, program, start_cluster};
 use crate::load::Load;
 use crate::switch::verification::{dry_run, findings};
 use crate::timers::Alarm;
+use crate::wait::until;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn takeover_from_0_2_0_and_revert_lose_no_command() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(&old, 1, &[], &environment).await;
     let green = start_cluster(program(), 1, &[], &environment).await;
@@ -27,7 +31,7 @@ async fn takeover_from_0_2_0_and_revert_lose_no_command() {
     // Each cluster is once the source and once the target, and both command lines take part.
     ok(&old, &green, &["migrate", "switch", "--from", from]);
     load.wait_for_progress().await;
-    // This client's session is opened at level 3, and must survive the revert.
+    // This client's session is opened at the highest level, and must survive the revert.
     let later_load = Load::start(&green, environment, "green");
     later_load.wait_for_progress().await;
     ok(program(), &green, &["migrate", "revert"]);
@@ -42,8 +46,70 @@ async fn takeover_from_0_2_0_and_revert_lose_no_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.3.0"]
+async fn takeover_from_0_3_0_is_verified() {
+    check_verified_takeover(&V0_3_0.program(), program()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow, requires release 0.3.0"]
+async fn takeover_by_0_3_0_is_verified() {
+    check_verified_takeover(program(), &V0_3_0.program()).await;
+}
+
+/// Switches under load and reverts, with state that clusters below level 3 cannot exchange.
+async fn check_verified_takeover(source_binary: &Path, target_binary: &Path) {
+    let environment = environment::real::environment();
+    let blue = start_cluster(source_binary, 1, &[], &environment).await;
+    let green = start_cluster(target_binary, 1, &[], &environment).await;
+    let source = CommandLine::of(&blue);
+    let target = CommandLine::of(&green);
+    let alarm = Alarm::new(1, "");
+    for line in [&source, &target] {
+        line.install("ledger-1");
+        line.ok(&["app", "install", alarm.path()]);
+    }
+    source.ok(&["send", "alarm", "set", r#"{"at_ms":1,"command":"missing"}"#]);
+    let has_failed_timer = |line: &CommandLine| line.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
+    until(&environment, "the failure", || has_failed_timer(&source)).await;
+    source.ok(&["collection", "put", "books", "dune", "{}", "--timeout", "120"]);
+    source.ok(&["topic", "create", "orders"]);
+    let load = Load::start(&blue, environment.clone(), "blue");
+    let from = blue.nodes()[0].http();
+    for application in ["ledger", "alarm", "documents"] {
+        let started = target.json(&["migrate", "start", "--from", from, "--app", application, "--follow"]);
+        assert_eq!(started["engine"], "journal", "{started}");
+    }
+    target.ok(&["migrate", "start", "--from", from, "--topics", "--follow"]);
+
+    let switch = ["migrate", "switch", "--from", from];
+    let report = dry_run(&target, 0, &switch);
+    assert!(report.can_revert, "{report:#?}");
+    assert_eq!(findings(&report, TakeoverFindingStatus::Unverified), []);
+    ok(source_binary, &green, &switch);
+    load.wait_for_progress().await;
+    assert!(has_failed_timer(&target));
+    assert_mentions(&target.ok(&["topic", "list"]), &["orders"]);
+    target.ok(&["collection", "put", "books", "emma", "{}"]);
+    ok(target_binary, &green, &["migrate", "revert"]);
+    load.wait_for_progress().await;
+
+    let opened = load.end().await;
+    let rows = |application, table| {
+        source
+            .ok(&["scan", application, table, "--all", "--here"])
+            .lines()
+            .count() as u64
+    };
+    assert_eq!([rows("ledger", "accounts"), rows("documents", "books")], [opened, 2]);
+    green.stop().await;
+    blue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn takeover_from_0_2_0_recomputes_expiry_times() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(&old, 1, &[], &environment).await;
     let green = start_cluster(program(), 1, &[], &environment).await;
@@ -71,7 +137,7 @@ async fn takeover_from_0_2_0_recomputes_expiry_times() {
     line.ok(&["migrate", "switch", "--from", from]);
 
     let is_done = || !line.ok(&["app", "show", "documents", "--timers"]).contains("expiry/");
-    assert!(becomes_true(&environment, is_done).await);
+    until(&environment, "the expiry times", is_done).await;
     for name in ["before", "during", "late"] {
         let list: Value = http
             .get_json(&format!("/v1/collections/{name}/documents"))
@@ -87,8 +153,9 @@ async fn takeover_from_0_2_0_recomputes_expiry_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn failed_timers_block_takeover_by_0_2_0() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(program(), 1, &[], &environment).await;
     let green = start_cluster(&old, 1, &[], &environment).await;
@@ -98,7 +165,7 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     ok(&old, &green, &["app", "install", alarm.path()]);
     source.ok(&["send", "alarm", "set", r#"{"at_ms":1,"command":"missing"}"#]);
     let has_failed = || source.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
-    assert!(becomes_true(&environment, has_failed).await);
+    until(&environment, "the failure", has_failed).await;
     let from = blue.nodes()[0].http();
     target.ok(&["migrate", "start", "--from", from, "--app", "alarm", "--follow"]);
 
@@ -122,9 +189,10 @@ async fn failed_timers_block_takeover_by_0_2_0() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn dry_run_lists_losses_for_0_2_0() {
     use TakeoverFindingStatus::{Accepted, Blocked, Loss, Unverified, Warning};
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(program(), 1, &[], &environment).await;
     let green = start_cluster(&old, 1, &[], &environment).await;
@@ -200,8 +268,9 @@ async fn dry_run_lists_losses_for_0_2_0() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn unverified_reverse_migration_can_be_replaced() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let mut blue = start_cluster(&old, 1, &[], &environment).await;
     let green = start_cluster(program(), 1, &[], &environment).await;
@@ -222,7 +291,10 @@ async fn unverified_reverse_migration_can_be_replaced() {
     };
     assert!(is_unverified().is_some());
     replace(&mut blue, 0, program()).await;
-    assert!(becomes_true(&environment, || at_blue.run(&["level", "raise"]).code == 0).await);
+    until(&environment, "the level to rise", || {
+        at_blue.run(&["level", "raise"]).code == 0
+    })
+    .await;
     at_green.ok(&transfer);
 
     let id = at_blue.json(&["migrate", "show"])["id"].to_string();
@@ -239,7 +311,7 @@ async fn unverified_reverse_migration_can_be_replaced() {
     ];
     let compare = ["migrate", "compare", &forward["id"].to_string()];
     let is_replicated = || at_green.run(&compare).code == 0;
-    assert!(becomes_true(&environment, is_replicated).await);
+    until(&environment, "the replication", is_replicated).await;
     for advice in [is_unverified().unwrap().message, at_green.run(&compare).err] {
         assert_mentions(&advice, &[&stop.join(" "), &start.join(" ")]);
     }
@@ -259,8 +331,9 @@ async fn unverified_reverse_migration_can_be_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn takeover_from_0_2_0_keeps_files() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(&old, 1, &[], &environment).await;
     let green = start_cluster(program(), 1, &[], &environment).await;
@@ -297,8 +370,9 @@ async fn takeover_from_0_2_0_keeps_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn takeover_by_0_2_0_keeps_files() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(program(), 1, &[], &environment).await;
     let green = start_cluster(&old, 1, &[], &environment).await;
@@ -330,8 +404,9 @@ async fn takeover_by_0_2_0_keeps_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "requires release 0.2.0"]
 async fn dry_run_names_moves_that_0_2_0_omits() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let environment = environment::real::environment();
     let blue = start_cluster(program(), 1, &[], &environment).await;
     let green = start_cluster(&old, 1, &[], &environment).await;

@@ -1,5 +1,7 @@
 //! This version reads the files that each release wrote. `tests/formats/README.md` describes the fixtures.
 
+mod level_3;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -17,7 +19,7 @@ struct Fixtures {
 
 impl Fixtures {
     fn all() -> impl Iterator<Item = Fixtures> {
-        [1, 2].into_iter().map(Fixtures::of_level)
+        [1, 2, 3].into_iter().map(Fixtures::of_level)
     }
 
     fn of_level(level: u16) -> Fixtures {
@@ -33,7 +35,8 @@ impl Fixtures {
         Fixtures { committed, unpacked }
     }
 
-    fn directory(&self, name: &str) -> String {
+    /// Returns the path of an extracted file or directory.
+    fn path(&self, name: &str) -> String {
         self.unpacked.path().join(name).display().to_string()
     }
 
@@ -46,13 +49,17 @@ impl Fixtures {
     }
 
     fn serve(&self, directory: &str) -> NodeProcess {
-        NodeProcess::start(Path::new(&self.directory(directory)), "a", None)
+        NodeProcess::start(Path::new(&self.path(directory)), "a", None)
     }
 
-    /// Restores the backup with its tokens, checks its digest, and starts the node.
     fn restore(&self) -> NodeProcess {
-        let (backup, data) = (self.directory("backup"), self.directory("from-backup"));
-        let restore = ["restore", "--from", &backup, "--data", &data, "--keep-tokens", "--json"];
+        self.restore_from(&self.path("backup"))
+    }
+
+    /// Restores a backup of `data` with its tokens, checks its digest, and starts the node.
+    fn restore_from(&self, backup: &str) -> NodeProcess {
+        let data = self.path("from-backup");
+        let restore = ["restore", "--from", backup, "--data", &data, "--keep-tokens", "--json"];
         assert_eq!(json_of(&ok(program(), &restore))["digest"], self.read("digest"));
         self.serve("from-backup")
     }
@@ -72,6 +79,13 @@ fn replay(binary: &Path, data: &str) -> String {
     end["digest"].as_str().unwrap().to_owned()
 }
 
+/// Raises the level to `level`, once the node has registered its new binary.
+async fn raise(node: &NodeProcess, level: u16) {
+    let is_next = || json_of(&node.run(&["level", "show", "--json"]))["next"]["level"] == level;
+    crate::wait::until(&environment::real::environment(), "the registration", is_next).await;
+    assert_eq!(json_of(&node.run(&["level", "raise", "--json"]))["level"], level);
+}
+
 /// Sends a transfer to the ledger of a fixture, and reverts its upgrade.
 fn transfer_and_revert(node: &NodeProcess) {
     let transfer = json!({"from": "ada", "to": "alan", "amount": 50}).to_string();
@@ -86,7 +100,6 @@ fn transfer_and_revert(node: &NodeProcess) {
 /// Reads every kind of data that level 2 introduced. Sessions, Kafka producers and Kafka groups expire, so only the
 /// digests cover them.
 fn assert_level_2_data(fixtures: &Fixtures, node: &NodeProcess) {
-    let clerk = fixtures.file("clerk.token");
     let checks: &[(&[&str], &str)] = &[
         (&["get", "alarm", "rung", "1"], r#""past""#),
         (
@@ -114,18 +127,26 @@ fn assert_level_2_data(fixtures: &Fixtures, node: &NodeProcess) {
         ),
         (&["settings", "list", "--json"], r#""value":10737418240"#),
         (&["role", "check", "clerk", "read", "ledger", "accounts"], "clerk"),
-        (
-            &["access", "show", "--json", "--token-file", &clerk],
-            r#""you":"clerk""#,
-        ),
         (&["audit"], "create orders"),
     ];
     for (arguments, expected) in checks {
         let output = node.run(arguments);
         assert!(output.contains(expected), "{arguments:?}: {output}");
     }
+    assert_blob_and_tokens(fixtures, node);
+}
+
+fn assert_blob_and_tokens(fixtures: &Fixtures, node: &NodeProcess) {
     let cover = node.run(&["get", "documents", "covers", "dune", "--blob", "value"]);
     assert!(cover == "x".repeat(600_000), "the blob has {} bytes", cover.len());
+    let valid = [
+        "access",
+        "show",
+        "--json",
+        "--token-file",
+        &fixtures.file("clerk.token"),
+    ];
+    assert_eq!(json_of(&node.run(&valid))["you"], "clerk");
     let revoked = ["access", "show", "--token-file", &fixtures.file("revoked.token")];
     let error = CommandLine::at(node.http().to_owned()).fails(1, &revoked);
     assert!(error.contains("unauthenticated"), "{error}");
@@ -134,7 +155,7 @@ fn assert_level_2_data(fixtures: &Fixtures, node: &NodeProcess) {
 #[test]
 fn released_data_directories_open_and_accept_writes() {
     for fixtures in Fixtures::all() {
-        let data = fixtures.directory("data");
+        let data = fixtures.path("data");
         assert_eq!(replay(program(), &data), fixtures.read("digest"));
         let node = fixtures.serve("data");
         assert_eq!(node.run(&["get", "counter", "counters", "sheep"]).trim(), "1");
@@ -160,8 +181,8 @@ fn released_backups_and_recordings_are_read() {
     }
 }
 
-#[test]
-fn level_2_data_survives_restore_and_raise() {
+#[tokio::test]
+async fn level_2_data_survives_restore_and_raise() {
     let fixtures = Fixtures::of_level(2);
     let restored = fixtures.restore();
     assert_level_2_data(&fixtures, &restored);
@@ -169,7 +190,9 @@ fn level_2_data_survives_restore_and_raise() {
 
     let node = fixtures.serve("data");
     assert_level_2_data(&fixtures, &node);
-    assert_eq!(json_of(&node.run(&["level", "raise", "--json"]))["level"], 3);
+    for level in 3..=machine::LEVEL_MAX.0 {
+        raise(&node, level).await;
+    }
     node.stop();
     let node = fixtures.serve("data");
     assert_level_2_data(&fixtures, &node);
@@ -178,36 +201,40 @@ fn level_2_data_survives_restore_and_raise() {
 }
 
 #[test]
-fn level_2_logs_replay_to_the_released_digests() {
-    let fixtures = Fixtures::of_level(2);
-    let digests = fixtures.read("other-digests");
-    assert_eq!(digests.lines().count(), 6);
-    for (name, digest) in digests.lines().map(|line| line.split_once(' ').unwrap()) {
-        assert_eq!(replay(program(), &fixtures.directory(name)), digest, "{name}");
+fn released_logs_replay_to_their_digests() {
+    for (level, directories) in [(2, 6), (3, 8)] {
+        let fixtures = Fixtures::of_level(level);
+        let digests = fixtures.read("other-digests");
+        assert_eq!(digests.lines().count(), directories);
+        for (name, digest) in digests.lines().map(|line| line.split_once(' ').unwrap()) {
+            assert_eq!(replay(program(), &fixtures.path(name)), digest, "{level}/{name}");
+        }
     }
 }
 
 #[test]
+#[ignore = "requires release 0.2.0"]
 fn release_0_2_0_replays_what_this_version_appends() {
-    let Some(old) = V0_2_0.binary() else { return };
+    let old = V0_2_0.program();
     let fixtures = Fixtures::of_level(2);
     for name in ["data", "recovered", "restored"] {
         let node = fixtures.serve(name);
         node.run(&["send", "ledger", "open", r#"{"id":"bob","owner":"Bob","balance":1}"#]);
         node.stop();
-        let data = fixtures.directory(name);
+        let data = fixtures.path(name);
         assert_eq!(replay(&old, &data), replay(program(), &data), "{name}");
     }
 }
 
 #[test]
-fn released_export_is_imported() {
-    let export = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/2/ledger.ndjson");
-    let data = tempfile::tempdir().unwrap();
-    let node = NodeProcess::start(data.path(), "a", None);
-    node.run(&["app", "install", &app("ledger-1").display().to_string()]);
-    node.run(&["migrate", "start", "--from", export, "--app", "ledger"]);
-    let alan = json_of(&node.run(&["get", "ledger", "accounts", "alan"]));
-    assert_eq!(alan, json!({"owner": "Alan Turing", "balance": 250}));
-    node.stop();
+fn released_exports_are_imported() {
+    for fixtures in [2, 3].map(Fixtures::of_level) {
+        let export = fixtures.file("ledger.ndjson");
+        let node = fixtures.serve("empty");
+        node.run(&["app", "install", &app("ledger-1").display().to_string()]);
+        node.run(&["migrate", "start", "--from", &export, "--app", "ledger"]);
+        let alan = json_of(&node.run(&["get", "ledger", "accounts", "alan"]));
+        assert_eq!(alan, json!({"owner": "Alan Turing", "balance": 250}));
+        node.stop();
+    }
 }

@@ -1,0 +1,235 @@
+//! The kinds of data that release 0.3.0 added, compared with the values that it returned itself.
+
+use std::path::Path;
+
+use client::{Http, Options};
+use machine::Digest;
+use serde_json::{Value, json};
+
+use super::{Fixtures, assert_blob_and_tokens, ok, raise, replay};
+use crate::binary::{CommandLine, app, program};
+use crate::releases::V0_3_0;
+use crate::served::{NodeProcess, json_of};
+
+impl Fixtures {
+    fn url(&self, directory: &str) -> String {
+        format!("file://{}", self.path(directory))
+    }
+}
+
+/// Returns `found` without the object fields that `released` lacks, because a release may add fields.
+fn released_fields(found: &Value, released: &Value) -> Value {
+    match (found, released) {
+        (Value::Object(_), Value::Object(fields)) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), released_fields(&found[name], value)))
+            .collect(),
+        (Value::Array(found), Value::Array(released)) if found.len() == released.len() => {
+            let pairs = found.iter().zip(released);
+            pairs
+                .map(|(found, released)| released_fields(found, released))
+                .collect()
+        }
+        _ => found.clone(),
+    }
+}
+
+async fn get(node: &NodeProcess, path: &str) -> Value {
+    let http = Http::new(environment::real::environment(), Options::new([node.http()])).unwrap();
+    http.get_json(path).await.expect(path)
+}
+
+/// Compares the recorded responses whose paths start with `prefix`.
+async fn assert_responses(fixtures: &Fixtures, node: &NodeProcess, prefix: &str) {
+    let mut compared = 0;
+    for recorded in fixtures.read("responses.ndjson").lines().map(json_of) {
+        let path = recorded["path"].as_str().unwrap();
+        if path.starts_with(prefix) {
+            let released = &recorded["response"];
+            assert_eq!(&released_fields(&get(node, path).await, released), released, "{path}");
+            compared += 1;
+        }
+    }
+    assert!(compared > 0, "no recorded path starts with {prefix}");
+}
+
+async fn assert_all_data(fixtures: &Fixtures, node: &NodeProcess) {
+    assert_responses(fixtures, node, "/").await;
+    for recorded in fixtures.read("outputs.ndjson").lines().map(json_of) {
+        let arguments: Vec<_> = recorded["command"]
+            .as_str()
+            .unwrap()
+            .split(' ')
+            .chain(["--json"])
+            .collect();
+        let found = node.run(&arguments).lines().map(json_of).collect();
+        assert_eq!(released_fields(&found, &recorded["output"]), recorded["output"]);
+    }
+    assert_blob_and_tokens(fixtures, node);
+}
+
+#[tokio::test]
+async fn data_survives_restore_and_raise() {
+    let fixtures = Fixtures::of_level(3);
+    let restored = fixtures.restore();
+    assert_all_data(&fixtures, &restored).await;
+    assert_eq!(get(&restored, "/v1/level").await["level"], 3);
+    restored.stop();
+
+    let node = fixtures.serve("data");
+    assert_all_data(&fixtures, &node).await;
+    raise(&node, 4).await;
+    node.stop();
+    let node = fixtures.serve("data");
+    assert_all_data(&fixtures, &node).await;
+    let duplicate = ["collection", "put", "tagged", "c", r#"{"tags":["green"]}"#];
+    CommandLine::at(node.http().to_owned()).error(1, "document_duplicate", &duplicate);
+    node.run(&["verify"]);
+    node.stop();
+}
+
+#[tokio::test]
+async fn continuous_backup_is_restored() {
+    let fixtures = Fixtures::of_level(3);
+    let from = fixtures.url("continuous");
+    let verified = json_of(&ok(program(), &["backup", "verify", "--from", &from, "--json"]));
+    assert_eq!((&verified["entries"], &verified["problems"]), (&json!(165), &json!([])));
+    let node = fixtures.restore_from(&from);
+    assert_eq!(get(&node, "/v1/status").await["paused"], true);
+    assert_all_data(&fixtures, &node).await;
+    node.stop();
+
+    // Entry 92 switched the ledger's version, before the second transfer.
+    let data = fixtures.path("earlier");
+    ok(
+        program(),
+        &["restore", "--from", &from, "--data", &data, "--to-index", "91"],
+    );
+    let node = fixtures.serve("earlier");
+    let ada = json_of(&node.run(&["get", "ledger", "accounts", "ada"]));
+    assert_eq!(ada, json!({"owner": "Ada Lovelace", "balance": 1000}));
+    node.stop();
+}
+
+/// Starts a node, and reads the four records of the topic `events`, three of which are offloaded.
+async fn assert_offloaded_records(data: &str, flags: &[&str]) {
+    let node = NodeProcess::start_with(Path::new(data), "a", flags);
+    for offset in 0..4 {
+        let page = get(&node, &format!("/v1/topics/events/partitions/0/records?from={offset}")).await;
+        assert_eq!(
+            page["records"][0]["value"]["text"],
+            format!("{offset:0>1024}"),
+            "{data}"
+        );
+    }
+    node.stop();
+}
+
+#[tokio::test]
+async fn offloaded_segments_are_read_and_restored() {
+    let fixtures = Fixtures::of_level(3);
+    let key = fixtures.path("age.key");
+    for (name, is_encrypted) in [("tiered", false), ("encrypted", true)] {
+        let bucket = fixtures.url(&format!("{name}-bucket"));
+        let directory = fixtures.path(&format!("{name}-backup"));
+        let objects = fixtures.url(&format!("{name}-continuous"));
+        let mut tiering = vec!["--tiering-url", &bucket];
+        let mut continuous = vec!["--from", &objects];
+        if is_encrypted {
+            tiering.extend(["--tiering-key-file", &key]);
+            continuous.extend(["--backup-key-file", &key]);
+        }
+        for (number, source) in [vec!["--from", &directory], continuous].iter().enumerate() {
+            let data = fixtures.path(&format!("{name}-{number}"));
+            ok(
+                program(),
+                &[&["restore", "--data", &data], &source[..], &tiering].concat(),
+            );
+            assert_offloaded_records(&data, &tiering).await;
+        }
+        assert_offloaded_records(&fixtures.path(name), &tiering).await;
+    }
+}
+
+#[tokio::test]
+async fn exported_collections_are_imported() {
+    let fixtures = Fixtures::of_level(3);
+    let node = fixtures.serve("empty");
+    let export = fixtures.path("documents.ndjson");
+    node.run(&["migrate", "start", "--from", &export, "--app", "documents"]);
+    assert_responses(&fixtures, &node, "/v1/collections/").await;
+    assert_responses(&fixtures, &node, "/v1/apps/documents/tables/history").await;
+    assert!(node.run(&["get", "documents", "covers", "dune", "--blob", "value"]) == "x".repeat(600_000));
+
+    let books = std::fs::read_to_string(fixtures.path("books.ndjson")).unwrap();
+    for format in ["ndjson", "csv"] {
+        node.run(&[
+            "collection",
+            "import",
+            format,
+            &fixtures.path(&format!("books.{format}")),
+        ]);
+        assert_eq!(node.run(&["collection", "export", format]), books, "{format}");
+    }
+    node.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn typescript_module_reproduces_its_recording() {
+    let fixtures = Fixtures::of_level(3);
+    let [package, recording] = ["typescript", "typescript/library.recording"].map(|name| fixtures.path(name));
+    let compared = json_of(&ok(program(), &["app", "test", &package, &recording, "--json"]));
+    let released = json!({
+        "commands": 2, "answers_different": 0, "events_different": 0,
+        "tables": [{"table": "loans", "equal": 1, "different": 0}, {"table": "pieces", "equal": 0, "different": 0}],
+    });
+    assert_eq!(released_fields(&compared, &released), released);
+}
+
+#[tokio::test]
+#[ignore = "slow, requires release 0.3.0"]
+async fn release_0_3_0_restores_its_continued_backup() {
+    let old = V0_3_0.program();
+    let fixtures = Fixtures::of_level(3);
+    let [data, restored] = ["data", "by-release"].map(|name| fixtures.path(name));
+    let url = fixtures.url("continuous");
+    let node = NodeProcess::start_with(Path::new(&data), "a", &["--backup-url", &url]);
+    node.run(&["collection", "rules", "notes", r#"{"versions":2}"#]);
+    node.run(&["collection", "put", "notes", "a", "{}"]);
+    super::transfer_and_revert(&node);
+    let status = crate::wait::until_some(&environment::real::environment(), "the upload", async || {
+        Some(get(&node, "/v1/status").await).filter(|status| status["backup"]["index"] == status["applied"])
+    })
+    .await;
+    node.stop();
+    assert_eq!(replay(&old, &data), replay(program(), &data));
+    let index = status["applied"].to_string();
+    let restore = [
+        "restore",
+        "--from",
+        &url,
+        "--data",
+        &restored,
+        "--to-index",
+        &index,
+        "--json",
+    ];
+    assert_eq!(json_of(&ok(&old, &restore))["digest"], status["digest"]);
+}
+
+/// Nodes recognize these modules by their digests. With a different build at the same level, two releases would replace
+/// each other's `documents` module, and a leader would not complete the drops of collections.
+#[test]
+fn built_in_modules_are_frozen() {
+    let documents = "keep the released files for level 3, as apps/documents/level-2 does for level 2";
+    let transform = "raise host::transform::VERSION, and then update this digest";
+    for (path, released, remedy) in [
+        ("documents/documents.wasm", "e3675a17", documents),
+        ("documents/manifest.toml", "47ff627e", documents),
+        ("transform/transform.wasm", "8a5cceb7", transform),
+    ] {
+        let digest = Digest::of(&std::fs::read(app(path)).unwrap());
+        assert_eq!(digest.short(), released, "apps/{path} differs from 0.3.0: {remedy}");
+    }
+}
