@@ -18,4 +18,5 @@ pub mod run;
 pub mod script;
 pub mod shrink;
 pub mod workloads;
-pub mod world;
+
+pub use sim_world as world;

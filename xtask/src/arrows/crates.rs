@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 18] = [
     ("machine", &["record-batch"]),
     ("environment", &[]),
     ("store", &["machine", "environment", "record-batch"]),
@@ -56,8 +56,11 @@ const WORKSPACE_CRATES: [(&str, &[&str]); 17] = [
             "kafka",
             "sdk",
             "seachange",
+            "sim-world",
         ],
     ),
+    // A separate crate, because the tests of `node` use it, and `sim` depends on `node`.
+    ("sim-world", &["machine", "environment", "store"]),
     ("xtask", &[]),
     // Every crate under apps/.
     ("apps", &["sdk"]),

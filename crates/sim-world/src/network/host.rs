@@ -12,7 +12,7 @@ use environment::{AcceptedConnection, BoxFuture, Listener, Network, Stream, with
 use super::connection::{Connection, Packet, Side};
 use super::stream::SimStream;
 use super::{ConnectionId, Direction, Host, Listening, SimNetwork};
-use crate::world::{IncarnationId, Nanos, SECOND};
+use crate::{IncarnationId, Nanos, SECOND};
 
 /// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Nanos = 60 * SECOND;

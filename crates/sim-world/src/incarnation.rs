@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::worker::{self, Worker};
 use super::{Event, IncarnationState, NodeClock, Rng, SimDisk, SimNetwork, TaskId, World};
-use crate::world::network::{Host, HostNetwork};
+use crate::network::{Host, HostNetwork};
 
 /// The unique id of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

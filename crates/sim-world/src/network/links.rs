@@ -1,6 +1,6 @@
 use super::connection::Connection;
 use super::{Host, State};
-use crate::world::{MICROSECOND, MILLISECOND, Nanos};
+use crate::{MICROSECOND, MILLISECOND, Nanos};
 
 /// The properties of the link from one host to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 //! their syncs instead, so that a crash can interrupt a sync.
 
 mod backend;
+mod block_on;
 mod bucket;
 mod clock;
 mod compiler;

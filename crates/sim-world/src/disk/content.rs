@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::world::Rng;
+use crate::Rng;
 
 /// The unit that reaches the disk atomically.
 const SECTOR_BYTES: usize = 512;

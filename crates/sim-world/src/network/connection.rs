@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::tap::{self, Tap};
 use super::{ConnectionId, Direction, Disconnect, Host, SimNetwork, State};
-use crate::world::{IncarnationId, MILLISECOND, Nanos, SECOND, World};
+use crate::{IncarnationId, MILLISECOND, Nanos, SECOND, World};
 
 /// The maximum number of bytes that can be in flight or unread in one direction.
 pub const WINDOW: usize = 256 << 10;
