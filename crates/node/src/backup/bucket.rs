@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::objects::{ObjectError, ObjectStore, Operation};
-use environment::{Environment, timeout};
+use environment::{BoxFuture, Environment, timeout};
 use machine::{ClusterId, Index};
 
 use super::names::{DONE, Epoch, History, PageName, SegmentName, SnapshotName, parse_cluster};
@@ -72,32 +72,36 @@ impl Bucket {
     ///
     /// # Errors
     /// The destination cannot be listed.
-    pub async fn clusters_with_data(&self) -> Result<Vec<ClusterId>, Error> {
-        let mut found = Vec::new();
-        for cluster in self.clusters().await? {
-            for history in self.histories(cluster).await? {
-                if !self.snapshots(history).await?.is_empty() || !self.pages(history, Index(0)).await?.is_empty() {
-                    found.push(cluster);
-                    break;
+    pub fn clusters_with_data(&self) -> BoxFuture<'_, Result<Vec<ClusterId>, Error>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            for cluster in self.clusters().await? {
+                for history in self.histories(cluster).await? {
+                    if !self.snapshots(history).await?.is_empty() || !self.pages(history, Index(0)).await?.is_empty() {
+                        found.push(cluster);
+                        break;
+                    }
                 }
             }
-        }
-        Ok(found)
+            Ok(found)
+        })
     }
 
     /// Lists every epoch of a cluster that has data, oldest first.
     ///
     /// # Errors
     /// The destination cannot be listed.
-    pub async fn inventories(&self, cluster: ClusterId) -> Result<Vec<Inventory>, Error> {
-        let mut inventories = Vec::new();
-        for history in self.histories(cluster).await? {
-            let (snapshots, pages) = (self.snapshots(history).await?, self.pages(history, Index(0)).await?);
-            if !snapshots.is_empty() || !pages.is_empty() {
-                inventories.push(Inventory::new(history, snapshots, pages));
+    pub fn inventories(&self, cluster: ClusterId) -> BoxFuture<'_, Result<Vec<Inventory>, Error>> {
+        Box::pin(async move {
+            let mut inventories = Vec::new();
+            for history in self.histories(cluster).await? {
+                let (snapshots, pages) = (self.snapshots(history).await?, self.pages(history, Index(0)).await?);
+                if !snapshots.is_empty() || !pages.is_empty() {
+                    inventories.push(Inventory::new(history, snapshots, pages));
+                }
             }
-        }
-        Ok(inventories)
+            Ok(inventories)
+        })
     }
 
     /// Lists a directory, and ignores objects whose names `parse` rejects. Those are never deleted either.

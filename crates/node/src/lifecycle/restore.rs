@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use environment::Environment;
+use environment::{BoxFuture, Environment};
 use machine::log::codec::Codec;
 use machine::{
     Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, TableId,
@@ -106,40 +106,52 @@ pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog,
 /// Fails if the directory is not empty, if the backup is corrupt or incomplete, or on an I/O error.
 pub async fn restore(
     environment: &Environment,
-    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     from: &Path,
     data: &Path,
     options: RestoreOptions<'_>,
 ) -> Result<Restored, RestoreError> {
-    let disk = &*environment.disk;
-    let is_content = |entry: &environment::Entry| {
-        ![RESTORE_STAGING, "lost+found", "lock", crate::backup::PAUSE_FILE]
-            .iter()
-            .any(|it| entry.path.ends_with(it))
-    };
-    if disk.exists(data)? && disk.list(data)?.iter().any(is_content) {
-        return Err(RestoreError::Rejected(format!(
-            "{} is not empty: restore into a new or empty directory",
-            data.display()
-        )));
-    }
-    let bundle = Bundle::at(from);
-    let reader = Reader::open(disk, &bundle.snapshot)?;
-    let header = reader.header().clone();
-    let absent = streams::missing(disk, &bundle.streams, &header.streams)?;
-    if let Some((stream, segment)) = absent.first() {
-        return Err(RestoreError::Rejected(format!(
-            "the backup in {} is incomplete: the segment of stream {stream} that starts at event {} is missing \
+    restore_boxed(environment, &backend, from, data, options).await
+}
+
+fn restore_boxed<'a>(
+    environment: &'a Environment,
+    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    from: &'a Path,
+    data: &'a Path,
+    options: RestoreOptions<'a>,
+) -> BoxFuture<'a, Result<Restored, RestoreError>> {
+    Box::pin(async move {
+        let disk = &*environment.disk;
+        let is_content = |entry: &environment::Entry| {
+            ![RESTORE_STAGING, "lost+found", "lock", crate::backup::PAUSE_FILE]
+                .iter()
+                .any(|it| entry.path.ends_with(it))
+        };
+        if disk.exists(data)? && disk.list(data)?.iter().any(is_content) {
+            return Err(RestoreError::Rejected(format!(
+                "{} is not empty: restore into a new or empty directory",
+                data.display()
+            )));
+        }
+        let bundle = Bundle::at(from);
+        let reader = Reader::open(disk, &bundle.snapshot)?;
+        let header = reader.header().clone();
+        let absent = streams::missing(disk, &bundle.streams, &header.streams)?;
+        if let Some((stream, segment)) = absent.first() {
+            return Err(RestoreError::Rejected(format!(
+                "the backup in {} is incomplete: the segment of stream {stream} that starts at event {} is missing \
                  or damaged",
-            from.display(),
-            segment.base
-        )));
-    }
-    disk.create_dir_all(data)?;
-    let backend = backend(&data.join("state"))?;
-    load_rows(&*backend, reader)?;
-    copy_streams(environment, &bundle, &header, data)?;
-    refound(environment, backend, &header, data, options, false).await
+                from.display(),
+                segment.base
+            )));
+        }
+        disk.create_dir_all(data)?;
+        let backend = backend(&data.join("state"))?;
+        load_rows(&*backend, reader)?;
+        copy_streams(environment, &bundle, &header, data)?;
+        refound(environment, backend, &header, data, options, false).await
+    })
 }
 
 /// Writes the rows of a snapshot to an empty backend, and verifies them.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use environment::{Environment, FileLock};
+use environment::{BoxFuture, Environment, FileLock};
 use machine::log::codec::Codec;
 use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
 use store::format::identity::{self, StoredIdentity};
@@ -183,13 +183,23 @@ impl DataDirectory {
 /// Fails if the node is running, if it cannot be used for recovery, or if its files cannot be read.
 pub async fn collect(
     environment: &Environment,
-    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     data: &Path,
 ) -> Result<Survivor, RecoveryError> {
-    let directory = DataDirectory::open(environment, &backend, data)?;
-    let survivor = summarize(&directory);
-    directory.log.shutdown().await;
-    survivor
+    collect_boxed(environment, &backend, data).await
+}
+
+fn collect_boxed<'a>(
+    environment: &'a Environment,
+    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    data: &'a Path,
+) -> BoxFuture<'a, Result<Survivor, RecoveryError>> {
+    Box::pin(async move {
+        let directory = DataDirectory::open(environment, backend, data)?;
+        let survivor = summarize(&directory);
+        directory.log.shutdown().await;
+        survivor
+    })
 }
 
 fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
@@ -218,22 +228,34 @@ fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
 /// error.
 pub async fn recover(
     environment: &Environment,
-    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     data: &Path,
     planned: PlannedLog,
     how: Recover,
 ) -> Result<Recovery, RecoveryError> {
-    let directory = DataDirectory::open(environment, &backend, data)?;
-    let recovered = if directory.identity.cluster == planned.cluster {
-        force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
-    } else {
-        Err(RecoveryError::OtherCluster(format!(
-            "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
-            directory.identity.cluster.0, planned.cluster.0
-        )))
-    };
-    directory.log.shutdown().await;
-    recovered
+    recover_boxed(environment, &backend, data, planned, how).await
+}
+
+fn recover_boxed<'a>(
+    environment: &'a Environment,
+    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    data: &'a Path,
+    planned: PlannedLog,
+    how: Recover,
+) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
+    Box::pin(async move {
+        let directory = DataDirectory::open(environment, backend, data)?;
+        let recovered = if directory.identity.cluster == planned.cluster {
+            force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
+        } else {
+            Err(RecoveryError::OtherCluster(format!(
+                "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
+                directory.identity.cluster.0, planned.cluster.0
+            )))
+        };
+        directory.log.shutdown().await;
+        recovered
+    })
 }
 
 /// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know

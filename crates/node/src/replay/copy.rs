@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use environment::{Disk, Environment, File};
+use environment::{BoxFuture, Disk, Environment, File};
 use machine::Index;
 use store::format::ReportedDigest;
 use store::format::copied::{self, Copied};
@@ -86,40 +86,42 @@ impl SnapshotCopy {
     ///
     /// # Errors
     /// Fails if the received data is not the requested snapshot. See [`Error`].
-    pub async fn end(self) -> Result<LogCopy, Error> {
-        let (disk, directory) = (&self.environment.disk, &self.directory);
-        let mut before = None;
-        if let Some(file) = &self.file {
-            file.sync_data().map_err(failed(directory))?;
-            let reader = Reader::open(&**disk, &self.snapshots.path_unfinished(self.start))
-                .map_err(|error| Error::Copy(format!("the received data is not a complete snapshot: {error}")))?;
-            let header = reader.header();
-            if (header.index, header.cluster) != (self.start, self.identity.cluster) {
-                return Err(Error::Copy(format!(
-                    "received the snapshot at entry {} of cluster {:016x}, but requested the snapshot at entry \
+    pub fn end(self) -> BoxFuture<'static, Result<LogCopy, Error>> {
+        Box::pin(async move {
+            let (disk, directory) = (&self.environment.disk, &self.directory);
+            let mut before = None;
+            if let Some(file) = &self.file {
+                file.sync_data().map_err(failed(directory))?;
+                let reader = Reader::open(&**disk, &self.snapshots.path_unfinished(self.start))
+                    .map_err(|error| Error::Copy(format!("the received data is not a complete snapshot: {error}")))?;
+                let header = reader.header();
+                if (header.index, header.cluster) != (self.start, self.identity.cluster) {
+                    return Err(Error::Copy(format!(
+                        "received the snapshot at entry {} of cluster {:016x}, but requested the snapshot at entry \
                          {} of cluster {:016x}",
-                    header.index, header.cluster.0, self.start, self.identity.cluster.0
-                )));
+                        header.index, header.cluster.0, self.start, self.identity.cluster.0
+                    )));
+                }
+                before = Some((header.index, header.term));
+                self.snapshots.finish(self.start)?;
             }
-            before = Some((header.index, header.term));
-            self.snapshots.finish(self.start)?;
-        }
-        let opened = Log::open(
-            &self.environment,
-            &directory.join(LOG),
-            self.identity,
-            LogOptions::default(),
-        )?;
-        if let Some((index, term)) = before {
-            let purged = wait_for(|done| opened.log.purge_through(index, term, done)).await;
-            purged.map_err(|error| Error::CopyDisk(error.to_string()))?;
-        }
-        Ok(LogCopy {
-            environment: self.environment,
-            directory: self.directory,
-            identity: self.identity,
-            log: opened.log,
-            next: self.start.next(),
+            let opened = Log::open(
+                &self.environment,
+                &directory.join(LOG),
+                self.identity,
+                LogOptions::default(),
+            )?;
+            if let Some((index, term)) = before {
+                let purged = wait_for(|done| opened.log.purge_through(index, term, done)).await;
+                purged.map_err(|error| Error::CopyDisk(error.to_string()))?;
+            }
+            Ok(LogCopy {
+                environment: self.environment,
+                directory: self.directory,
+                identity: self.identity,
+                log: opened.log,
+                next: self.start.next(),
+            })
         })
     }
 }
@@ -135,47 +137,51 @@ impl LogCopy {
     ///
     /// # Errors
     /// Fails if the page does not contain the expected entries. See [`Error`].
-    pub async fn put(&mut self, page: &Bytes, last: Index) -> Result<(), Error> {
-        let records = read_page(page).map_err(|error| Error::Copy(error.to_string()))?;
-        let mut next = self.next;
-        for record in &records {
-            if record.index != next || record.index > last {
+    pub fn put<'a>(&'a mut self, page: &'a Bytes, last: Index) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let records = read_page(page).map_err(|error| Error::Copy(error.to_string()))?;
+            let mut next = self.next;
+            for record in &records {
+                if record.index != next || record.index > last {
+                    return Err(Error::Copy(format!(
+                        "received entry {}, but expected entry {next} of {last}",
+                        record.index
+                    )));
+                }
+                next = record.index.next();
+            }
+            if records.is_empty() {
                 return Err(Error::Copy(format!(
-                    "received entry {}, but expected entry {next} of {last}",
-                    record.index
+                    "the node did not send entry {next}, although it reported having it"
                 )));
             }
-            next = record.index.next();
-        }
-        if records.is_empty() {
-            return Err(Error::Copy(format!(
-                "the node did not send entry {next}, although it reported having it"
-            )));
-        }
-        let appended = wait_for(|done| self.log.append(records, done)).await;
-        appended.map_err(|error| Error::CopyDisk(error.to_string()))?;
-        self.next = next;
-        Ok(())
+            let appended = wait_for(|done| self.log.append(records, done)).await;
+            appended.map_err(|error| Error::CopyDisk(error.to_string()))?;
+            self.next = next;
+            Ok(())
+        })
     }
 
     /// Completes the copy after the log has been received up to `last`, and stores the digests that the node reported.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn end(self, last: Index, reported: Vec<ReportedDigest>) -> Result<(), Error> {
-        // If the log ends at its purge point, it has no entry whose term could be recorded.
-        if let Some((_, term)) = self.log.last().filter(|(index, _)| *index == last) {
-            let noted = self.log.save_committed(Some((last, term)));
-            noted.map_err(failed(&self.directory))?;
-        }
-        self.log.shutdown().await;
-        let copied = Copied {
-            cluster: self.identity.cluster,
-            node: self.identity.node,
-            last,
-            digests: reported,
-        };
-        copied::write(&*self.environment.disk, &self.directory, &copied).map_err(Error::unreadable)
+    pub fn end(self, last: Index, reported: Vec<ReportedDigest>) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            // If the log ends at its purge point, it has no entry whose term could be recorded.
+            if let Some((_, term)) = self.log.last().filter(|(index, _)| *index == last) {
+                let noted = self.log.save_committed(Some((last, term)));
+                noted.map_err(failed(&self.directory))?;
+            }
+            self.log.shutdown().await;
+            let copied = Copied {
+                cluster: self.identity.cluster,
+                node: self.identity.node,
+                last,
+                digests: reported,
+            };
+            copied::write(&*self.environment.disk, &self.directory, &copied).map_err(Error::unreadable)
+        })
     }
 }
 

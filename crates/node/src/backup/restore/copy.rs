@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use environment::BoxFuture;
 use machine::NodeId;
 use store::format::ReportedDigest;
 use store::log::{Identity, write_page};
@@ -17,30 +18,36 @@ const DIGESTS_MAX: usize = 16;
 ///
 /// # Errors
 /// An object is missing or damaged, or the disk failed.
-pub async fn copy_for_replay(bucket: &Bucket, plan: &Plan, directory: &Path) -> Result<u64, Error> {
-    let failed = |error: replay::Error| Error::Replay(error.to_string());
-    let owner = Identity {
-        cluster: plan.history.cluster,
-        node: NodeId(0),
-    };
-    let mut snapshot =
-        SnapshotCopy::begin(bucket.environment(), directory, owner, plan.snapshot.index).map_err(failed)?;
-    let key = plan.snapshot.key(plan.history);
-    bucket.read(&key, |chunk| snapshot.put(&chunk).map_err(failed)).await?;
-    let snapshot_bytes = snapshot.bytes();
-    let mut log = snapshot.end().await.map_err(failed)?;
+pub fn copy_for_replay<'a>(
+    bucket: &'a Bucket,
+    plan: &'a Plan,
+    directory: &'a Path,
+) -> BoxFuture<'a, Result<u64, Error>> {
+    Box::pin(async move {
+        let failed = |error: replay::Error| Error::Replay(error.to_string());
+        let owner = Identity {
+            cluster: plan.history.cluster,
+            node: NodeId(0),
+        };
+        let mut snapshot =
+            SnapshotCopy::begin(bucket.environment(), directory, owner, plan.snapshot.index).map_err(failed)?;
+        let key = plan.snapshot.key(plan.history);
+        bucket.read(&key, |chunk| snapshot.put(&chunk).map_err(failed)).await?;
+        let snapshot_bytes = snapshot.bytes();
+        let mut log = snapshot.end().await.map_err(failed)?;
 
-    // The decision to skip an entry follows that entry, so the copy continues to the last page that may have one.
-    let decisions = plan.chain.iter().filter(|page| page.affects_earlier);
-    let mut reader = plan.reader(bucket, decisions.map(|page| page.last).fold(plan.last, Ord::max));
-    let (mut last, mut digests) = (plan.snapshot.index, Vec::new());
-    while let Some(page) = reader.next().await? {
-        last = page.name.last;
-        log.put(&write_page(&page.records).into(), last).await.map_err(failed)?;
-        let digest = page.digest.filter(|_| last <= plan.last);
-        digests.extend(digest.map(|digest| ReportedDigest { index: last, digest }));
-    }
-    digests.drain(..digests.len().saturating_sub(DIGESTS_MAX));
-    log.end(last, digests).await.map_err(failed)?;
-    Ok(snapshot_bytes)
+        // The decision to skip an entry follows that entry, so the copy continues to the last page that may have one.
+        let decisions = plan.chain.iter().filter(|page| page.affects_earlier);
+        let mut reader = plan.reader(bucket, decisions.map(|page| page.last).fold(plan.last, Ord::max));
+        let (mut last, mut digests) = (plan.snapshot.index, Vec::new());
+        while let Some(page) = reader.next().await? {
+            last = page.name.last;
+            log.put(&write_page(&page.records).into(), last).await.map_err(failed)?;
+            let digest = page.digest.filter(|_| last <= plan.last);
+            digests.extend(digest.map(|digest| ReportedDigest { index: last, digest }));
+        }
+        digests.drain(..digests.len().saturating_sub(DIGESTS_MAX));
+        log.end(last, digests).await.map_err(failed)?;
+        Ok(snapshot_bytes)
+    })
 }

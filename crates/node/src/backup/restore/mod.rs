@@ -10,6 +10,7 @@ mod verify;
 use std::path::Path;
 use std::sync::Arc;
 
+use environment::BoxFuture;
 use host::Registry;
 use machine::{Catalog, ChangeId, TimeMs};
 use store::state::{Backend, Error as BackendError};
@@ -59,38 +60,48 @@ pub struct Outcome {
 /// An object is missing or damaged, the replay differs from production, or the disk failed.
 pub async fn restore(
     bucket: &Bucket,
-    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     request: Request<'_>,
 ) -> Result<Outcome, Error> {
-    let (environment, plan, data) = (bucket.environment(), request.plan, request.data);
-    let later = LaterEntries::read(bucket, plan).await?;
-    (request.on_progress)(format!("downloading the snapshot at entry {}", plan.snapshot.index));
-    environment.disk.create_dir_all(&data.join(RESTORE_STAGING))?;
-    let (file, streams) = (data.join(RESTORE_STAGING).join("snapshot"), data.join("streams"));
-    let (history, snapshot) = (plan.history, plan.snapshot);
-    let reader = download::snapshot(bucket, history, snapshot, &file).await?;
-    download::segments(bucket, history, snapshot, reader.header(), &streams).await?;
-    (request.on_progress)("loading the snapshot".to_owned());
-    let backend = backend(&data.join("state"))?;
-    refounding::load_rows(&*backend, reader)?;
-    environment.disk.remove_file(&file)?;
+    restore_boxed(bucket, &backend, request).await
+}
 
-    let reached = roll_forward::run(bucket, &request, backend.clone(), &streams, later.skips()).await?;
-    let catalog = reached.catalog;
-    let states = catalog.safeguard_states.iter();
-    let lifted_deadlines = states.filter(|(_, state)| state.deadline.is_some()).map(|(id, _)| *id);
-    pause::begin(&*environment.disk, data)?;
-    let refounded = refounding::refound(environment, backend, &reached.header, data, request.options, true).await;
-    let restored = refounded.map_err(|error| match error {
-        RestoreError::Storage(error) => Error::Storage(error),
-        RestoreError::Rejected(reason) => Error::Replay(reason),
-    })?;
-    Ok(Outcome {
-        restored,
-        time: reached.time,
-        digests: reached.digests,
-        undone_revocations: later.undone(&catalog, plan.last, request.options.keep_tokens),
-        lifted_deadlines: lifted_deadlines.collect(),
-        catalog,
+fn restore_boxed<'a>(
+    bucket: &'a Bucket,
+    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    request: Request<'a>,
+) -> BoxFuture<'a, Result<Outcome, Error>> {
+    Box::pin(async move {
+        let (environment, plan, data) = (bucket.environment(), request.plan, request.data);
+        let later = LaterEntries::read(bucket, plan).await?;
+        (request.on_progress)(format!("downloading the snapshot at entry {}", plan.snapshot.index));
+        environment.disk.create_dir_all(&data.join(RESTORE_STAGING))?;
+        let (file, streams) = (data.join(RESTORE_STAGING).join("snapshot"), data.join("streams"));
+        let (history, snapshot) = (plan.history, plan.snapshot);
+        let reader = download::snapshot(bucket, history, snapshot, &file).await?;
+        download::segments(bucket, history, snapshot, reader.header(), &streams).await?;
+        (request.on_progress)("loading the snapshot".to_owned());
+        let backend = backend(&data.join("state"))?;
+        refounding::load_rows(&*backend, reader)?;
+        environment.disk.remove_file(&file)?;
+
+        let reached = roll_forward::run(bucket, &request, backend.clone(), &streams, later.skips()).await?;
+        let catalog = reached.catalog;
+        let states = catalog.safeguard_states.iter();
+        let lifted_deadlines = states.filter(|(_, state)| state.deadline.is_some()).map(|(id, _)| *id);
+        pause::begin(&*environment.disk, data)?;
+        let refounded = refounding::refound(environment, backend, &reached.header, data, request.options, true).await;
+        let restored = refounded.map_err(|error| match error {
+            RestoreError::Storage(error) => Error::Storage(error),
+            RestoreError::Rejected(reason) => Error::Replay(reason),
+        })?;
+        Ok(Outcome {
+            restored,
+            time: reached.time,
+            digests: reached.digests,
+            undone_revocations: later.undone(&catalog, plan.last, request.options.keep_tokens),
+            lifted_deadlines: lifted_deadlines.collect(),
+            catalog,
+        })
     })
 }

@@ -1,5 +1,6 @@
 //! Selects the epoch, the snapshot and the pages that lead to the target of a restore.
 
+use environment::BoxFuture;
 use machine::{Body, ChangeId, Index, TimeMs};
 
 use crate::backup::{Bucket, Error, History, Inventory, PageName, PageReader, SnapshotName, entries};
@@ -37,14 +38,21 @@ impl Plan {
     ///
     /// # Errors
     /// The backup does not contain the target, contains it in several epochs, or cannot be read.
-    pub async fn find(bucket: &Bucket, all: &[Inventory], epoch: Option<&str>, target: Target) -> Result<Plan, Error> {
-        let mut plan = Plan::from_names(all, epoch, target)?;
-        match target {
-            Target::Latest | Target::Index(_) => {}
-            Target::Time(time) => plan.last = plan.last_until(bucket, time).await?,
-            Target::BeforeChange(change) => plan.require_change(bucket, change).await?,
-        }
-        Ok(plan)
+    pub fn find<'a>(
+        bucket: &'a Bucket,
+        all: &'a [Inventory],
+        epoch: Option<&'a str>,
+        target: Target,
+    ) -> BoxFuture<'a, Result<Plan, Error>> {
+        Box::pin(async move {
+            let mut plan = Plan::from_names(all, epoch, target)?;
+            match target {
+                Target::Latest | Target::Index(_) => {}
+                Target::Time(time) => plan.last = plan.last_until(bucket, time).await?,
+                Target::BeforeChange(change) => plan.require_change(bucket, change).await?,
+            }
+            Ok(plan)
+        })
     }
 
     /// Like [`Plan::find`], but for a time it leaves `last` at the end of the chain.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use environment::BoxFuture;
 use machine::Index;
 
 use super::download;
@@ -26,46 +27,52 @@ pub struct Verified {
 ///
 /// # Errors
 /// The destination is unreachable, or the local disk failed.
-pub async fn verify(bucket: &Bucket, inventory: &Inventory, scratch: &Path) -> Result<Verified, Error> {
-    let (history, mut verified) = (inventory.history, Verified::default());
-    let (path, mut seen) = (scratch.join("object"), BTreeSet::new());
-    for name in &inventory.snapshots {
-        let result = verify_snapshot(bucket, history, *name, &path, &mut seen, &mut verified).await;
-        // Retention may have deleted the snapshot since it was listed.
-        if result.is_ok() || bucket.snapshots(history).await?.contains(name) {
-            verified.record(result)?;
-        }
-        let continues = |page: &&PageName| page.term_at(name.index).is_some_and(|term| term != name.term);
-        let conflicts = inventory.pages.iter().filter(continues);
-        let describe = |page| format!("the page {page} disagrees with the snapshot {name}");
-        verified.problems.extend(conflicts.map(describe));
-    }
-    let mut rest = inventory.pages.as_slice();
-    while let Some(first) = rest.first() {
-        // A run ends at a gap or at a page that cannot be read, and the next run starts after it.
-        let remaining = Inventory::new(history, Vec::new(), rest.to_vec());
-        let (chain, mut reached) = (remaining.chain(first.previous()), first.previous());
-        let mut reader = PageReader::new(bucket, history, (reached, first.previous_term), chain);
-        let result = loop {
-            match reader.next().await {
-                Ok(Some(page)) => {
-                    (reached, verified.entries) = (page.name.last, verified.entries + page.records.len() as u64)
-                }
-                ended => break ended.map(drop),
+pub fn verify<'a>(
+    bucket: &'a Bucket,
+    inventory: &'a Inventory,
+    scratch: &'a Path,
+) -> BoxFuture<'a, Result<Verified, Error>> {
+    Box::pin(async move {
+        let (history, mut verified) = (inventory.history, Verified::default());
+        let (path, mut seen) = (scratch.join("object"), BTreeSet::new());
+        for name in &inventory.snapshots {
+            let result = verify_snapshot(bucket, history, *name, &path, &mut seen, &mut verified).await;
+            // Retention may have deleted the snapshot since it was listed.
+            if result.is_ok() || bucket.snapshots(history).await?.contains(name) {
+                verified.record(result)?;
             }
-        };
-        let read = rest.iter().take_while(|page| page.last <= reached).count();
-        let failed = rest.get(read).filter(|_| result.is_err());
-        let oldest = match failed {
-            Some(_) => bucket.snapshots(history).await?.first().map(|snapshot| snapshot.index),
-            None => None,
-        };
-        if failed.is_none_or(|page| page.last >= oldest.unwrap_or(Index(0))) {
-            verified.record(result)?;
+            let continues = |page: &&PageName| page.term_at(name.index).is_some_and(|term| term != name.term);
+            let conflicts = inventory.pages.iter().filter(continues);
+            let describe = |page| format!("the page {page} disagrees with the snapshot {name}");
+            verified.problems.extend(conflicts.map(describe));
         }
-        rest = &rest[(read + usize::from(failed.is_some())).max(1)..];
-    }
-    Ok(verified)
+        let mut rest = inventory.pages.as_slice();
+        while let Some(first) = rest.first() {
+            // A run ends at a gap or at a page that cannot be read, and the next run starts after it.
+            let remaining = Inventory::new(history, Vec::new(), rest.to_vec());
+            let (chain, mut reached) = (remaining.chain(first.previous()), first.previous());
+            let mut reader = PageReader::new(bucket, history, (reached, first.previous_term), chain);
+            let result = loop {
+                match reader.next().await {
+                    Ok(Some(page)) => {
+                        (reached, verified.entries) = (page.name.last, verified.entries + page.records.len() as u64)
+                    }
+                    ended => break ended.map(drop),
+                }
+            };
+            let read = rest.iter().take_while(|page| page.last <= reached).count();
+            let failed = rest.get(read).filter(|_| result.is_err());
+            let oldest = match failed {
+                Some(_) => bucket.snapshots(history).await?.first().map(|snapshot| snapshot.index),
+                None => None,
+            };
+            if failed.is_none_or(|page| page.last >= oldest.unwrap_or(Index(0))) {
+                verified.record(result)?;
+            }
+            rest = &rest[(read + usize::from(failed.is_some())).max(1)..];
+        }
+        Ok(verified)
+    })
 }
 
 impl Verified {
