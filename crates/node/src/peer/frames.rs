@@ -80,6 +80,8 @@ pub enum Kind {
     AddressBook = 36,
     /// Like `Submit`, but also requests the leader's stage timings.
     SubmitTimed = 37,
+    /// Asks whether the cluster is paused after a restore. Releases up to 0.3.0 close the connection instead.
+    IsPaused = 38,
     /// A successful response. In response to a hello, it contains an [`EmptyNode`].
     Response = 100,
     /// An error response, whose body is the message.
@@ -87,7 +89,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    const ALL: [Kind; 29] = [
+    const ALL: [Kind; 30] = [
         Kind::Hello,
         Kind::Welcome,
         Kind::Refusal,
@@ -115,6 +117,7 @@ impl Kind {
         Kind::Clock,
         Kind::AddressBook,
         Kind::SubmitTimed,
+        Kind::IsPaused,
         Kind::Response,
         Kind::Failed,
     ];
@@ -339,6 +342,24 @@ impl Dismissed {
     }
 }
 
+/// The error for a handshake that the peer rejected because it is still starting. Nodes of release 0.3.0 compare its message.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+#[error("this node is starting and does not accept requests yet: retry, or use another node")]
+pub struct Starting;
+
+impl Starting {
+    /// The id of the refusal frame. Other refusals have id 0, and releases up to 0.3.0 ignore it.
+    const FRAME_ID: u64 = 1;
+
+    pub fn refusal() -> Frame {
+        Frame::new(Kind::Refusal, Starting::FRAME_ID, Starting.to_string())
+    }
+
+    pub fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Starting>())
+    }
+}
+
 /// Performs the client side of the handshake.
 ///
 /// # Errors
@@ -351,6 +372,7 @@ pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Resul
     match response.kind {
         Kind::Welcome => Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string())),
         Kind::Dismissal => Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason()))),
+        Kind::Refusal if response.id == Starting::FRAME_ID => Err(io::Error::new(io::ErrorKind::InvalidData, Starting)),
         Kind::Refusal => Err(invalid(reason())),
         Kind::Response => match EmptyNode::from_bytes(&response.body) {
             Ok(empty) => Err(io::Error::other(empty)),

@@ -17,12 +17,10 @@ use machine::{ClusterId, NodeId};
 use parking_lot::Mutex;
 
 use super::empty_node::{EMPTY_CALLER, EmptyNode};
-use super::frames::{self, Frame, Hello, Kind};
-use super::handshake::{read_hello, refuse};
+use super::frames::{self, Frame, Hello, Kind, Starting};
+use super::handshake::read_hello;
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
 
-/// The rejection message that callers receive.
-pub const REFUSAL: &str = "this node is starting and does not accept requests yet: retry, or use another node";
 /// Delay after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -115,7 +113,7 @@ impl StartupListener {
         let status = self.status.lock().clone();
         match status.filter(|_| hello.peer_address == EMPTY_CALLER) {
             Some(status) => frames::write(&mut stream, &Frame::new(Kind::Response, 0, status.to_bytes())).await,
-            None => refuse(&mut stream, Kind::Refusal, REFUSAL).await,
+            None => frames::write(&mut stream, &Starting::refusal()).await,
         }
     }
 
@@ -149,7 +147,7 @@ mod tests {
     #[tokio::test]
     async fn node_with_data_never_responds_as_empty() {
         let here = StartupListener::new(&real::environment());
-        assert_eq!(call(&here, 0, EMPTY_CALLER).await.to_string(), REFUSAL);
+        assert!(Starting::is_cause_of(&call(&here, 0, EMPTY_CALLER).await));
     }
 
     #[tokio::test]
@@ -162,8 +160,8 @@ mod tests {
         let here = StartupListener::of_empty_node(&real::environment(), status.clone());
         assert_eq!(EmptyNode::of(&call(&here, 0, EMPTY_CALLER).await), Some(status));
         // A joining node of release 0.2.0 does not understand the status.
-        assert_eq!(call(&here, 0, "starting-01").await.to_string(), REFUSAL);
-        assert_eq!(call(&here, 5, "b:1").await.to_string(), REFUSAL);
+        assert!(Starting::is_cause_of(&call(&here, 0, "starting-01").await));
+        assert!(Starting::is_cause_of(&call(&here, 5, "b:1").await));
         assert_eq!(here.member_callers(), ["b:1"]);
     }
 }

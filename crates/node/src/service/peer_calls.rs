@@ -96,6 +96,7 @@ impl PeerCallHandler {
             Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),
+            Kind::IsPaused => Ok(self.cluster.is_paused().to_bytes()),
             Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
             Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
             Kind::Hello

@@ -74,6 +74,13 @@ pub async fn register(
     }
 }
 
+/// Asks a member whether its cluster is paused. Fails if the member runs release 0.3.0 or earlier.
+pub async fn is_paused(environment: &Environment, seed: &Seed) -> Result<bool, CallFailure> {
+    let (mut stream, _) = seed.connect(environment, &hello()).await.map_err(CallFailure::new)?;
+    let reply = exchange(environment, &mut stream, Kind::IsPaused, Vec::new()).await?;
+    bool::from_bytes(&body_of(reply)?).map_err(CallFailure::new)
+}
+
 async fn exchange(
     environment: &Environment,
     stream: &mut Box<dyn Stream>,

@@ -4,6 +4,7 @@
 //! first founder in the sorted list founds a cluster once every founder is empty and has nominated it. Nothing is
 //! written while the node waits, so a crash at any point leaves either an empty node or a member.
 
+mod compat;
 mod decision;
 mod join;
 pub(super) mod survey;
@@ -192,11 +193,15 @@ impl Newcomer<'_> {
                 info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
                 Ok(Outcome::Joined(cluster, node))
             }
-            // A paused cluster admits the node as soon as it is resumed, so that rejection does not count.
-            Err(error) if error.to_string().contains(crate::backup::pause::PAUSED) => {
-                Err(self.rejected(seed, error.to_string(), Streaks::default()))
+            Err(error) => {
+                let reason = error.to_string();
+                let is_paused = join::is_paused(self.environment, seed).await;
+                // A paused cluster admits the node as soon as it is resumed, so that rejection does not count.
+                if is_paused.unwrap_or_else(|_| compat::means_paused(&reason)) {
+                    return Err(self.rejected(seed, reason, Streaks::default()));
+                }
+                Err(self.rejected(seed, reason, before))
             }
-            Err(error) => Err(self.rejected(seed, error.to_string(), before)),
         }
     }
 

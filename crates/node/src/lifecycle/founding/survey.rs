@@ -6,10 +6,10 @@ use environment::Environment;
 use futures::future::join_all;
 use machine::{ClusterId, NodeId};
 
+use super::compat;
 use crate::peer::empty_node::{EMPTY_CALLER, EmptyNode};
-use crate::peer::frames::{Hello, Welcome};
+use crate::peer::frames::{Hello, Starting, Welcome};
 use crate::peer::seed::Seed;
-use crate::peer::startup_listener;
 
 /// The state of the node at one socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +71,7 @@ fn classify(handshake: io::Result<Welcome>) -> Response {
         error.kind(),
         io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
     );
-    if is_invalid && reason != startup_listener::REFUSAL {
+    if is_invalid && !Starting::is_cause_of(&error) && !compat::means_starting(&reason) {
         Response::Rejected(reason)
     } else {
         Response::Absent(reason)
