@@ -18,6 +18,7 @@ mod pace;
 mod random;
 pub mod real;
 mod system;
+mod task_group;
 mod tasks;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ pub use network::{AcceptedConnection, CertificateSummary, Incoming, Listener, Ne
 pub use pace::Pace;
 pub use random::RandomSource;
 pub use system::{System, Usage, connections_allowed};
+pub use task_group::{Restart, TaskGroup};
 pub use tasks::{BoxFuture, Tasks};
 
 #[doc(hidden)]

@@ -1,12 +1,13 @@
+use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 
 /// A boxed future that can be sent between threads.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A task spawner. A task runs to completion unless the process (or the simulated node) exits first. To stop a task,
-/// signal it through a channel.
-pub trait Tasks: Send + Sync {
+/// A task spawner. A task runs to completion unless its task group is cancelled, or the process (or the simulated node)
+/// exits first.
+pub trait Tasks: Any + Send + Sync {
     /// Spawns a future that must not block its thread.
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>);
     /// Spawns a future on a dedicated thread. The future may block, for example on disk I/O, compilation or an

@@ -17,6 +17,9 @@
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
+//!
+//! Large public operations return boxed futures from non-generic functions. The body of an `async fn`, with everything
+//! that it awaits, would be compiled again in each calling crate.
 
 mod apps;
 mod background;
@@ -48,6 +51,7 @@ pub mod tiering;
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
 pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
+pub use lifecycle::supervision::task_group;
 pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;

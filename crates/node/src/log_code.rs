@@ -10,6 +10,8 @@ pub const SNAPSHOT_DAMAGED: &str = "snapshot_damaged";
 pub const REBUILD_STARTED: &str = "rebuild_started";
 /// Applying an entry caused an internal error, and the node stops.
 pub const ENTRY_FAILED: &str = "entry_failed";
+/// A background task panicked, and is restarted.
+pub const TASK_RESTARTED: &str = "task_restarted";
 /// A peer has stopped responding.
 pub const PEER_LOST: &str = "peer_lost";
 /// A lost peer is responding again.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::wire::Code;
 use client::{Http, HttpRequest, Options};
 use credentials::RemoteKeys;
-use environment::channel::{mpsc, oneshot};
+use environment::channel::{Mutex, mpsc, oneshot};
 use environment::metrics::Rarely;
 use environment::timeout;
 
@@ -42,8 +42,10 @@ impl KeyFetcher {
     pub fn start(keys: Arc<RemoteKeys>) -> KeyFetcher {
         let (sender, waiters) = mpsc::channel(WAITING_MAX);
         let lacks_keys = Arc::<AtomicBool>::default();
-        keys.environment
-            .spawn("jwks", run(keys.clone(), waiters, lacks_keys.clone()));
+        let waiters = Arc::new(Mutex::new(waiters));
+        let lacks = lacks_keys.clone();
+        let environment = keys.environment.clone();
+        environment.spawn_restarting("jwks", move || run(keys.clone(), waiters.clone(), lacks.clone()));
         KeyFetcher {
             waiters: sender,
             lacks_keys,
@@ -81,7 +83,8 @@ impl Authenticator {
     }
 }
 
-async fn run(keys: Arc<RemoteKeys>, mut waiters: mpsc::Receiver<Waiter>, lacks_keys: Arc<AtomicBool>) {
+async fn run(keys: Arc<RemoteKeys>, waiters: Arc<Mutex<mpsc::Receiver<Waiter>>>, lacks_keys: Arc<AtomicBool>) {
+    let mut waiters = waiters.lock().await;
     let (environment, warnings) = (&keys.environment, Rarely::every(WARNING_INTERVAL));
     let mut first = None;
     loop {

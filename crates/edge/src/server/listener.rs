@@ -128,7 +128,7 @@ pub(crate) fn accept(
         broker,
         limit_log: Rarely::every(limits::FULL_WARNING_INTERVAL),
     };
-    context.server.environment.spawn(name, acceptor.run(listener));
+    context.server.environment.spawn_essential(name, acceptor.run(listener));
 }
 
 struct Acceptor {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use client::wire::Trace;
 use client::{Http, HttpRequest, Options};
 use credentials::ExternalUrl;
-use environment::channel::mpsc;
+use environment::channel::{Mutex, mpsc};
 use environment::metrics::Rarely;
 use environment::{Environment, timeout};
 
@@ -88,7 +88,15 @@ impl Exporter {
     }
 
     /// Exports traces in batches until the edge is dropped.
-    pub async fn run(self, mut traces: mpsc::Receiver<Arc<Trace>>) {
+    pub fn start(self, traces: mpsc::Receiver<Arc<Trace>>) {
+        let environment = self.environment.clone();
+        let exporter = Arc::new(self);
+        let traces = Arc::new(Mutex::new(traces));
+        environment.spawn_restarting("trace-export", move || exporter.clone().run(traces.clone()));
+    }
+
+    async fn run(self: Arc<Self>, traces: Arc<Mutex<mpsc::Receiver<Arc<Trace>>>>) {
+        let mut traces = traces.lock().await;
         let options = Options::new([&self.endpoint.url().address])
             .named("trace export")
             .deadline(EXPORT_TIME_MAX);

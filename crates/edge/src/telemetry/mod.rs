@@ -124,7 +124,7 @@ impl Observer {
                 external.network = network.clone();
             }
             let exporter = exporter::Exporter::new(external, endpoint, &observer, binary);
-            environment.spawn("trace-export", exporter.run(traces));
+            exporter.start(traces);
         }
         observer
     }

@@ -56,6 +56,11 @@ impl StateWatch {
             .is_err()
     }
 
+    /// Runs `task` until the node begins to stop, which is before it closes its log and cancels its task group.
+    pub async fn until_stopped(self, task: impl Future<Output = ()>) {
+        futures::future::select(std::pin::pin!(self.state.stop.closed()), Box::pin(task)).await;
+    }
+
     pub fn is_stopping(&self) -> bool {
         self.state.changed.is_closed()
     }

@@ -5,3 +5,4 @@ pub(crate) mod identity;
 pub(crate) mod node;
 pub(crate) mod restore;
 pub(crate) mod start;
+pub mod supervision;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use environment::channel::{mpsc, oneshot};
-use environment::{BoxFuture, Environment, FileLock, Listener};
+use environment::{BoxFuture, Environment, FileLock, Listener, TaskGroup, timeout};
 use host::Registry;
 use machine::{Cluster, Level, NodeId, RegisterNode};
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use store::streams::StreamOptions;
 use tracing::warn;
 
 use super::start;
+use super::supervision::{self, STOP_TIME_MAX};
 use crate::members::leadership::transfer_leadership;
 use crate::pipeline::driver::Event;
 use crate::service::handle::Handle;
@@ -199,7 +200,8 @@ pub struct Node {
     pub(crate) applier_sender: mpsc::UnboundedSender<ApplierMessage>,
     pub(crate) exit_reasons: Mutex<ExitReasons>,
     pub(crate) observed: Arc<Observed>,
-    pub(crate) _lock: Box<dyn FileLock>,
+    pub(crate) tasks: TaskGroup,
+    pub(crate) lock: Box<dyn FileLock>,
 }
 
 type ExitReasons = Option<mpsc::UnboundedReceiver<ExitReason>>;
@@ -262,15 +264,25 @@ impl Node {
     }
 
     /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
-    pub async fn ended(&self) -> ExitReason {
+    pub fn ended(&self) -> BoxFuture<'_, ExitReason> {
+        Box::pin(async {
+            match self.next_exit_reason().await {
+                // A task that depended on the failed one may have reported its own error first.
+                ExitReason::Stop(reason) => ExitReason::Stop(supervision::failure(&self.tasks).unwrap_or(reason)),
+                reason @ (ExitReason::Removed(_) | ExitReason::Restart(_)) => reason,
+            }
+        })
+    }
+
+    async fn next_exit_reason(&self) -> ExitReason {
         let mut exit_reasons = ReceiverGuard {
             owner: &self.exit_reasons,
             exit_reasons: self.exit_reasons.lock().take(),
         };
         let environment = self.handle.leader.environment();
-        let raft = async {
+        let failures = async {
             let failure = loop {
-                match self.handle.group.failure() {
+                match supervision::failure(&self.tasks).or_else(|| self.handle.group.failure()) {
                     Some(failure) => break failure,
                     None => environment.sleep(Duration::from_millis(200)).await,
                 }
@@ -287,24 +299,50 @@ impl Node {
             }
             std::future::pending().await
         };
-        futures::pin_mut!(raft, exit_reason);
-        match futures::future::select(exit_reason, raft).await {
+        futures::pin_mut!(failures, exit_reason);
+        match futures::future::select(exit_reason, failures).await {
             futures::future::Either::Left((exit_reason, _)) => exit_reason,
             futures::future::Either::Right(((), exit_reason)) => exit_reason.await,
         }
     }
 
     /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
-    pub async fn prepare_to_stop(&self) {
-        let group = &self.handle.group;
-        if group.is_leader() && !transfer_leadership(self.handle.leader.environment(), group).await {
-            warn!("no member took over leadership; any remaining members will elect a leader");
-        }
-        self.handle.stopping.store(true, Ordering::Release);
+    pub fn prepare_to_stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let group = &self.handle.group;
+            if group.is_leader() && !transfer_leadership(self.handle.leader.environment(), group).await {
+                warn!("no member took over leadership; any remaining members will elect a leader");
+            }
+            self.handle.stopping.store(true, Ordering::Release);
+        })
     }
 
-    /// Writes a checkpoint and stops the node.
+    /// Writes a checkpoint, stops the node, and joins its tasks. Its files and ports can then be opened again, unless a
+    /// worker has been blocked for a minute.
     pub async fn shutdown(self) {
+        self.shutdown_within(STOP_TIME_MAX).await;
+    }
+
+    /// Like [`Node::shutdown`], but waits at most `join_limit` for busy workers, such as one that writes a snapshot. The
+    /// data directory stays locked until they end.
+    pub fn shutdown_within(self, join_limit: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let closed = timeout(self.handle.leader.environment(), STOP_TIME_MAX, self.close_stores()).await;
+            if closed.is_err() {
+                warn!("the stores did not close in time, so the next start recovers from the log. Check the data disk");
+                self.release_waiters();
+            }
+            self.tasks.hold_until_idle(self.lock);
+            supervision::stop(&self.tasks, join_limit).await;
+        })
+    }
+
+    fn release_waiters(&self) {
+        self.handle.applied_state.close();
+        self.handle.group_changed.close();
+    }
+
+    async fn close_stores(&self) {
         if let Some(backup) = self
             .handle
             .backup
@@ -321,8 +359,7 @@ impl Node {
         self.handle.group.shutdown().await;
         // The driver may have exited already.
         self.handle.events.send(Event::Stop).ok();
-        self.handle.applied_state.close();
-        self.handle.group_changed.close();
+        self.release_waiters();
         self.handle.log.shutdown().await;
     }
 }

@@ -200,7 +200,7 @@ impl Caller {
         link.attempted = now;
         link.certificate = environment.network.certificate_number();
         let (caller, certificate) = (self.clone(), link.certificate);
-        environment.spawn("peer connect", async move {
+        environment.spawn_essential("peer connect", async move {
             let connected = caller.peers.connect(caller.target, &caller.fallback_address).await;
             caller.attempted(connected, certificate);
         });

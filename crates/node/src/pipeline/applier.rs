@@ -511,7 +511,7 @@ impl Applier {
         checkpoints.applying = Duration::ZERO;
         checkpoints.trimmed = self.streams.trimmed();
         let (messages, metrics) = (checkpoints.sender.clone(), self.metrics.clone());
-        self.environment.spawn_worker("checkpoint", async move {
+        self.environment.spawn_essential_worker("checkpoint", async move {
             // If the applier has stopped in the meantime, the result is not needed.
             let written = metrics.checkpoint(|| job.write());
             messages.send(ApplierMessage::Checkpointed(written)).ok();

@@ -11,7 +11,7 @@ use crate::limits::ANNOUNCE_RETRY;
 pub fn start(watch: StateWatch, proposer: Proposer) {
     let environment = watch.environment.clone();
     if environment.network.own_certificate().is_some() {
-        environment.spawn("certificate report", run(watch, proposer));
+        environment.spawn_restarting("certificate report", move || run(watch.clone(), proposer.clone()));
     }
 }
 

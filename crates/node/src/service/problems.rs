@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use environment::{Restart, TaskGroup};
 use machine::{Catalog, NodeId, Problem, ProblemKind, Serving};
 
 use super::handle::Handle;
@@ -20,6 +21,13 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
     }
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.call_problems(summary));
+    let restarts = TaskGroup::of(handle.leader.environment()).map(TaskGroup::restarts);
+    for Restart { task, .. } in restarts.unwrap_or_default() {
+        problems.push(ProblemKind::TaskFailing.with(format!(
+            "the background task \"{task}\" of node {} panicked in the last 10 minutes, and is restarted after each panic",
+            catalog.node_name(handle.node)
+        )));
+    }
     if let Some(fault) = state.service_fault(catalog) {
         // A reverse migration cannot read from a successor that is down.
         problems.retain(|problem| problem.kind != ProblemKind::MigrationStalled);

@@ -344,7 +344,7 @@ impl Maintenance {
         let applied = self.0.applied_state.summary().applied;
         if applied < offer.index && !self.0.fetching.swap(true, Ordering::AcqRel) {
             let maintenance = self.clone();
-            self.0.environment.spawn_worker("snapshot fetch", async move {
+            self.0.environment.spawn_essential_worker("snapshot fetch", async move {
                 maintenance.fetch(offer).await;
             });
         }

@@ -2,6 +2,8 @@
 //!
 //! Task names appear in the simulator's traces and in thread names. The simulator's results depend on the order in
 //! which the tasks are spawned.
+//!
+//! Each task is restarted if it panics, so it must be able to begin again from the applied state.
 
 mod duties;
 mod stages;
@@ -37,15 +39,17 @@ use crate::migration::remote::RemoteClusters;
 use crate::migration::takeover::TakeoverDriver;
 use crate::migration::topics::TopicCopier;
 use crate::migration::{availability, ownership, rollback};
+use crate::peer::Peers;
 use crate::security::{certificate_report, tls};
 use crate::service::handle::Handle;
+use crate::state::lifecycle::Lifecycle;
 use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
 use crate::streams::retention::{Retention, Trims};
 use crate::tables::{backfill, timers};
 use crate::tiering::eviction_task::Evictor;
 use crate::tiering::offload_task::Offloader;
-use crate::tiering::{readiness_task, until_stopped};
+use crate::tiering::readiness_task;
 
 /// The parts of a node's configuration that its tasks act on.
 pub struct TaskConfig {
@@ -62,34 +66,45 @@ pub struct TaskConfig {
 
 /// Starts all background tasks. `applied_bytes` is the total size of the entries applied since startup.
 pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_bytes: Arc<AtomicU64>, config: TaskConfig) {
-    let environment = node.leader.environment();
-    let peers = || node.leader.peers().clone();
-    let lifecycle = || node.maintenance.lifecycle().clone();
     start_reporting_tasks(node, shared, config.register, config.module_cache);
 
-    let monitor = LeadershipMonitor {
-        watch: watch(node),
-        group: node.group.clone(),
-        leader: node.leader.clone(),
-        log: node.log.clone(),
-        fitness: node.fitness.clone(),
-        disk_space: node.disk_space.clone(),
-    };
-    environment.spawn("leadership", monitor.run());
-    let task = fitness_task::run(watch(node), node.log.clone(), node.fitness.clone());
-    environment.spawn("fitness", task);
+    spawn(node, "leadership", |node| {
+        let monitor = LeadershipMonitor {
+            watch: watch(node),
+            group: node.group.clone(),
+            leader: node.leader.clone(),
+            log: node.log.clone(),
+            fitness: node.fitness.clone(),
+            disk_space: node.disk_space.clone(),
+        };
+        monitor.run()
+    });
+    spawn(node, "fitness", |node| {
+        fitness_task::run(watch(node), node.log.clone(), node.fitness.clone())
+    });
 
     start_maintenance_tasks(node, applied_bytes, config.options);
 
-    let task = discovery::run(watch(node), node.clocks.clone(), peers(), lifecycle(), config.join);
-    environment.spawn("discovery", task);
-    environment.spawn("duplicate detection", duplicate_detection::run(watch(node), peers()));
-    environment.spawn("availability", availability::run(watch(node), node.clone()));
-    environment.spawn("departure", departure::run(watch(node), peers(), lifecycle()));
-    let task = attributes::run(watch(node), proposer(node), config.attributes);
-    environment.spawn("attributes", task);
-    let task = timers::backlog::count(watch(node), node.clocks.clone(), shared.clone(), node.metrics.clone());
-    environment.spawn_worker("timer backlog", task);
+    spawn(node, "discovery", move |node| {
+        let join = config.join.clone();
+        discovery::run(watch(node), node.clocks.clone(), peers(node), lifecycle(node), join)
+    });
+    spawn(node, "duplicate detection", |node| {
+        duplicate_detection::run(watch(node), peers(node))
+    });
+    spawn(node, "availability", |node| {
+        availability::run(watch(node), node.clone())
+    });
+    spawn(node, "departure", |node| {
+        departure::run(watch(node), peers(node), lifecycle(node))
+    });
+    spawn(node, "attributes", move |node| {
+        attributes::run(watch(node), proposer(node), config.attributes.clone())
+    });
+    let shared = shared.clone();
+    spawn_worker(node, "timer backlog", move |node| {
+        timers::backlog::count(watch(node), node.clocks.clone(), shared.clone(), node.metrics.clone())
+    });
 
     start_leader_tasks(node, config.options, config.retention);
     start_migration_tasks(node);
@@ -105,87 +120,114 @@ fn start_reporting_tasks(
     register: RegisterNode,
     module_cache: Option<ModuleCache>,
 ) {
-    let environment = node.leader.environment();
-    let lifecycle = node.maintenance.lifecycle().clone();
-    let saved_hold = SavedHold::read(&lifecycle, node.applied_state.catalog().cluster.level);
-    let task = level_hold::run(watch(node), proposer(node), lifecycle, saved_hold);
-    environment.spawn("level hold", task);
-    let registrar = Registrar {
-        saved_hold,
-        watch: watch(node),
-        proposer: proposer(node),
-        gate: gate(node),
-        group: node.group.clone(),
-        commands: node.clone(),
-        cluster_id: node.cluster,
-    };
-    environment.spawn("announce", registrar.run(register));
-    let calls = node.calls.clone();
-    let loader = ModuleLoader {
-        watch: watch(node),
-        proposer: proposer(node),
-        gate: gate(node),
-        shared: shared.clone(),
-        registry: node.registry.clone(),
-        maintenance: node.maintenance.clone(),
-        metrics: node.metrics.clone(),
-        cache: module_cache,
-        missing_endpoint: Box::new(move |endpoint, application| calls.endpoints.obstacle(endpoint, application)),
-    };
-    environment.spawn("modules", loader.run());
-    environment.spawn("stages", stages::run(watch(node), node.node));
-    let poller = ClockPoller {
-        watch: watch(node),
-        group: node.group.clone(),
-        clocks: node.clocks.clone(),
-        metrics: node.metrics.clone(),
-    };
-    environment.spawn("clocks", poller.run());
-    let verifier = RowVerifier {
-        watch: watch(node),
-        proposer: proposer(node),
-        registry: node.registry.clone(),
-        maintenance: node.maintenance.clone(),
-    };
-    environment.spawn("verification", verifier.run());
-    environment.spawn("rehearsals", rehearsal_task::run(watch(node), proposer(node)));
+    start_registration_tasks(node, register);
+    let shared = shared.clone();
+    spawn(node, "modules", move |node| {
+        let calls = node.calls.clone();
+        let loader = ModuleLoader {
+            watch: watch(node),
+            proposer: proposer(node),
+            gate: gate(node),
+            shared: shared.clone(),
+            registry: node.registry.clone(),
+            maintenance: node.maintenance.clone(),
+            metrics: node.metrics.clone(),
+            cache: module_cache.clone(),
+            missing_endpoint: Box::new(move |endpoint, application| calls.endpoints.obstacle(endpoint, application)),
+        };
+        loader.run()
+    });
+    spawn(node, "stages", |node| stages::run(watch(node), node.node));
+    spawn(node, "clocks", |node| {
+        let poller = ClockPoller {
+            watch: watch(node),
+            group: node.group.clone(),
+            clocks: node.clocks.clone(),
+            metrics: node.metrics.clone(),
+        };
+        poller.run()
+    });
+    spawn(node, "verification", |node| {
+        let verifier = RowVerifier {
+            watch: watch(node),
+            proposer: proposer(node),
+            registry: node.registry.clone(),
+            maintenance: node.maintenance.clone(),
+        };
+        verifier.run()
+    });
+    spawn(node, "rehearsals", |node| {
+        rehearsal_task::run(watch(node), proposer(node))
+    });
     certificate_report::start(watch(node), proposer(node));
-    environment.spawn("security", tls::run(watch(node), proposer(node)));
+    spawn(node, "security", |node| tls::run(watch(node), proposer(node)));
+}
+
+fn start_registration_tasks(node: &Arc<Handle>, register: RegisterNode) {
+    let read =
+        |node: &Handle| SavedHold::read(node.maintenance.lifecycle(), node.applied_state.catalog().cluster.level);
+    let saved_hold = read(node);
+    // The task updates the file, so it must read the file again after a restart.
+    let mut initial = Some(saved_hold);
+    spawn(node, "level hold", move |node| {
+        let saved = initial.take().unwrap_or_else(|| read(node));
+        level_hold::run(watch(node), proposer(node), lifecycle(node), saved)
+    });
+    spawn(node, "announce", move |node| {
+        let registrar = Registrar {
+            saved_hold,
+            watch: watch(node),
+            proposer: proposer(node),
+            gate: gate(node),
+            group: node.group.clone(),
+            commands: node.clone(),
+            cluster_id: node.cluster,
+        };
+        registrar.run(register.clone())
+    });
 }
 
 fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, options: MaintenanceOptions) {
-    let environment = node.leader.environment();
-    let (group, log) = (|| node.group.clone(), || node.log.clone());
-    let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.lifecycle().clone());
-    let task = snapshots::run(
-        watch(node),
-        maintenance(),
-        group(),
-        log(),
-        node.disk_space.clone(),
-        applied_bytes,
-        options,
-    );
-    environment.spawn("snapshots", task);
-    environment.spawn("scrub", scrub::run(watch(node), maintenance(), options.scan_interval));
-    let (disk_space, keep_entries) = (node.disk_space.clone(), options.log_keep_entries);
-    let task = disk_monitor::run(watch(node), maintenance(), disk_space, group(), keep_entries);
-    environment.spawn_worker("disk monitor", task);
-    let task = digest_comparison::run(watch(node), proposer(node), lifecycle());
-    environment.spawn("comparison", task);
-    environment.spawn(
-        "local metadata",
-        local_metadata::run(watch(node), lifecycle(), group(), log()),
-    );
+    spawn(node, "snapshots", move |node| {
+        snapshots::run(
+            watch(node),
+            node.maintenance.clone(),
+            node.group.clone(),
+            node.log.clone(),
+            node.disk_space.clone(),
+            applied_bytes.clone(),
+            options,
+        )
+    });
+    spawn(node, "scrub", move |node| {
+        scrub::run(watch(node), node.maintenance.clone(), options.scan_interval)
+    });
+    spawn_worker(node, "disk monitor", move |node| {
+        disk_monitor::run(
+            watch(node),
+            node.maintenance.clone(),
+            node.disk_space.clone(),
+            node.group.clone(),
+            options.log_keep_entries,
+        )
+    });
+    spawn(node, "comparison", |node| {
+        digest_comparison::run(watch(node), proposer(node), lifecycle(node))
+    });
+    spawn(node, "local metadata", |node| {
+        local_metadata::run(watch(node), lifecycle(node), node.group.clone(), node.log.clone())
+    });
 }
 
 fn start_backup_tasks(node: &Arc<Handle>, options: Option<backup::Options>) {
     let description = backup::audit_task::describe(options.as_ref());
-    let task = backup::audit_task::run(watch(node), proposer(node), description);
-    node.leader.environment().spawn("backup audit", task);
+    spawn(node, "backup audit", move |node| {
+        backup::audit_task::run(watch(node), proposer(node), description.clone())
+    });
     if node.applied_state.is_paused() {
-        let task = backup::pause::advance_security_changes(watch(node), proposer(node));
-        node.leader.environment().spawn("paused security", task);
+        spawn(node, "paused security", |node| {
+            backup::pause::advance_security_changes(watch(node), proposer(node))
+        });
     }
     let Some((options, progress)) = options.zip(node.backup.clone()) else {
         return;
@@ -208,19 +250,22 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
     let (environment, tier) = (node.leader.environment(), &node.tier);
     // A node that no longer has a bucket must withdraw its report.
     if tier.options().is_some() || !node.applied_state.tiering().ready.is_empty() {
-        let task = readiness_task::run(watch(node), proposer(node), tier.clone());
-        environment.spawn("tiering readiness", until_stopped(watch(node), task));
+        spawn(node, "tiering readiness", |node| {
+            watch(node).until_stopped(readiness_task::run(watch(node), proposer(node), node.tier.clone()))
+        });
     }
     let Some(options) = tier.options().cloned() else {
         return;
     };
-    let evictor = Evictor {
-        tier: tier.clone(),
-        watch: watch(node),
-        maintenance: node.maintenance.clone(),
-        disk_space: node.disk_space.clone(),
-    };
-    environment.spawn("tiering eviction", until_stopped(watch(node), evictor.run()));
+    spawn(node, "tiering eviction", |node| {
+        let evictor = Evictor {
+            tier: node.tier.clone(),
+            watch: watch(node),
+            maintenance: node.maintenance.clone(),
+            disk_space: node.disk_space.clone(),
+        };
+        watch(node).until_stopped(evictor.run())
+    });
     let offloader = Offloader {
         tier: tier.clone(),
         options,
@@ -232,7 +277,7 @@ fn start_tiering_tasks(node: &Arc<Handle>, backup: Option<&backup::Options>) {
         backup: backup.map(|options| Bucket::new(environment, options.store.clone())),
     };
     spawn_on_leader(node, "offloading", move || {
-        until_stopped(offloader.watch.clone(), offloader.run())
+        offloader.watch.clone().until_stopped(offloader.run())
     });
 }
 
@@ -330,27 +375,58 @@ fn start_migration_tasks(node: &Arc<Handle>) {
 
 /// Runs a clone of `task` each time that this node becomes a leader with current state. See [`LeaderGate`]. No such task
 /// runs while the cluster is paused.
-fn spawn_on_leader<F>(node: &Handle, name: &'static str, task: impl FnOnce() -> F + Clone + Send + 'static)
+fn spawn_on_leader<F>(node: &Arc<Handle>, name: &'static str, task: impl FnOnce() -> F + Clone + Send + 'static)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (mut watch, gate, followers) = (watch(node), gate(node), node.followers.clone());
-    let (environment, node) = (node.leader.environment(), node.node);
-    environment.spawn(name, async move {
-        while watch.changed().await {
-            match gate.current_term() {
-                Some(_) if watch.state.is_paused() => {}
-                Some(term) => {
-                    debug!(target: ELECTION, %node, %term, task = name, "starting a leader task");
-                    let task = task.clone();
-                    let task = task().instrument(debug_span!(target: CHANGE, "leader_task", %node, %term, name));
-                    gate.run_in(term, task).await;
-                    debug!(target: ELECTION, %node, %term, task = name, "stopped a leader task");
-                }
-                None => followers.forget(),
+    spawn(node, name, move |node| run_on_leader(node.clone(), name, task.clone()));
+}
+
+async fn run_on_leader<F: Future<Output = ()>>(
+    handle: Arc<Handle>,
+    name: &'static str,
+    task: impl FnOnce() -> F + Clone,
+) {
+    let (mut watch, gate, node) = (watch(&handle), gate(&handle), handle.node);
+    while watch.changed().await {
+        match gate.current_term() {
+            Some(_) if watch.state.is_paused() => {}
+            Some(term) => {
+                debug!(target: ELECTION, %node, %term, task = name, "starting a leader task");
+                let task = task.clone();
+                let task = task().instrument(debug_span!(target: CHANGE, "leader_task", %node, %term, name));
+                gate.run_in(term, task).await;
+                debug!(target: ELECTION, %node, %term, task = name, "stopped a leader task");
             }
+            None => handle.followers.forget(),
         }
-    });
+    }
+}
+
+fn spawn<F>(node: &Arc<Handle>, name: &'static str, mut task: impl FnMut(&Arc<Handle>) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let handle = node.clone();
+    node.leader.environment().spawn_restarting(name, move || task(&handle));
+}
+
+fn spawn_worker<F>(node: &Arc<Handle>, name: &'static str, mut task: impl FnMut(&Arc<Handle>) -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let handle = node.clone();
+    node.leader
+        .environment()
+        .spawn_restarting_worker(name, move || task(&handle));
+}
+
+fn peers(node: &Handle) -> Peers {
+    node.leader.peers().clone()
+}
+
+fn lifecycle(node: &Handle) -> Lifecycle {
+    node.maintenance.lifecycle().clone()
 }
 
 fn watch(node: &Handle) -> StateWatch {

@@ -129,7 +129,7 @@ impl Tier {
         downloads.insert(block.id(), download.clone());
         drop(downloads);
         let (tier, block) = (self.clone(), block.clone());
-        self.0.environment.spawn("tiering download", async move {
+        self.0.environment.spawn_essential("tiering download", async move {
             let result = tier.fetch(&block).await;
             tier.finish(&block, &result);
             tier.0.downloads.lock().remove(&block.id());

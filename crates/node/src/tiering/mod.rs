@@ -21,8 +21,6 @@ pub use error::Error;
 pub(crate) use loader::Tier;
 pub use transfer::{Transfer, offloaded_in_snapshot};
 
-use crate::background::StateWatch;
-
 /// The size at which a segment continues in a new object. A read downloads whole objects.
 pub const BLOCK_BYTES: u64 = 4 << 20;
 
@@ -36,9 +34,4 @@ pub struct Options {
     pub block_bytes: u64,
     /// The minimum time between the retirement of an upload and the deletion of its objects.
     pub deletion_delay: Duration,
-}
-
-/// Cancels `task` when the node stops, because a request in progress would keep the node's files open.
-pub(crate) async fn until_stopped(watch: StateWatch, task: impl Future<Output = ()>) {
-    futures::future::select(std::pin::pin!(watch.state.stop.closed()), Box::pin(task)).await;
 }

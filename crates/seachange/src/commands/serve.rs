@@ -110,7 +110,7 @@ impl Arguments {
                 );
             }
             tracing::info!("stopping: handing over and draining");
-            running.shutdown().await;
+            running.shutdown_for_exit().await;
             if departed == Ok(true) {
                 handle_removal(&config, &environment, "the node left the cluster");
             }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use credentials::{Jwts, Plaintext, SecureNetwork, TlsReloader};
 use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, InvalidModule, KafkaPort, ObserveOptions, ProgramCheck};
-use environment::{Environment, Security};
+use environment::{BoxFuture, Environment, Security};
+use futures::future::OptionFuture;
 use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
 use node::{ExitReason, Node, StartError};
@@ -21,6 +22,8 @@ use super::{backup, calls, documents, identity, metrics, owner, tiering};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+/// The time that busy workers have to end before the process exits.
+const EXIT_JOIN_LIMIT: Duration = Duration::from_secs(1);
 
 /// An error that prevented a node from starting. Each message gives the cause and a remedy.
 #[derive(Debug, thiserror::Error)]
@@ -119,9 +122,19 @@ impl Assembled {
 
     /// Shuts down gracefully: rejects new requests, lets running ones complete, transfers leadership, and stops.
     pub async fn shutdown(self) {
+        self.drain().await;
+        self.node.shutdown().await;
+    }
+
+    /// Like [`Assembled::shutdown`], for a process that is about to exit and so need not wait for a snapshot or a scrub.
+    pub(super) async fn shutdown_for_exit(self) {
+        self.drain().await;
+        self.node.shutdown_within(EXIT_JOIN_LIMIT).await;
+    }
+
+    async fn drain(&self) {
         self.node.prepare_to_stop().await;
         self.edge.drain(DRAIN_LIMIT).await;
-        self.node.shutdown().await;
     }
 
     /// Stops a node that cannot continue, without waiting for running requests.
@@ -183,7 +196,19 @@ fn block_cache_bytes(config: &Config) -> u64 {
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn assemble(
+pub fn assemble<'a>(
+    config: &'a Config,
+    options: &'a Options,
+    environment: Environment,
+    binary: Binary,
+    state: OpenState,
+) -> BoxFuture<'a, Result<Assembled, Error>> {
+    // The edge shares the node's task group, so that the node supervises and joins its tasks too.
+    let environment = node::task_group(environment).environment();
+    Box::pin(assemble_in_group(config, options, environment, binary, state))
+}
+
+async fn assemble_in_group(
     config: &Config,
     options: &Options,
     environment: Environment,
@@ -193,9 +218,8 @@ pub async fn assemble(
     let configured = backup::open(&options.backup).map_err(Error::Backup)?;
     let founding_check = backup::founding_check(&options.backup, configured.as_ref(), &environment);
     let backup = binary.backup.or(configured);
-    let tiering = binary
-        .tiering
-        .or(tiering::open(&options.tiering).map_err(Error::Tiering)?);
+    let configured = tiering::open(&options.tiering).map_err(Error::Tiering)?;
+    let tiering = binary.tiering.or(configured);
     let endpoints = calls::open(options.endpoints_file.as_deref(), &environment).map_err(Error::Endpoints)?;
     let collector_network = identity::collector_network(config, &options.identity, &environment).map_err(Error::Tls)?;
     let jwts = identity::jwts(config, &options.identity, &environment).map_err(Error::Jwt)?;
@@ -203,16 +227,12 @@ pub async fn assemble(
     identity::add_client_facing(&options.identity, tls.as_deref()).map_err(Error::Tls)?;
     let http = listen(&environment, "http", &config.http).await?;
     let peer = listen(&environment, "peer", &config.peer).await?;
-    let kafka = match &config.kafka {
-        Some(address) => Some(listen(&environment, "kafka", address).await?),
-        None => None,
-    };
+    let kafka = config.kafka.as_ref().map(|kafka| listen(&environment, "kafka", kafka));
+    let kafka = OptionFuture::from(kafka).await.transpose()?;
     let additional = super::kafka::open(config, &options.kafka, &environment).await?;
     let (peer_address, kafka_address) = (peer.local_addr(), kafka.as_ref().map(|kafka| kafka.local_addr()));
     let registry = Registry::new(binary.native);
-    let advertised_kafka = kafka_address
-        .map(|real| advertised(&config.advertise_kafka, real))
-        .unwrap_or_default();
+    let advertised_kafka = kafka_address.map_or_else(String::new, |real| advertised(&config.advertise_kafka, real));
     let addresses = [
         advertised(&config.advertise_peer, peer_address),
         advertised(&config.advertise_http, http.local_addr()),
@@ -229,9 +249,13 @@ pub async fn assemble(
     let open_state = move |directory: &Path| state(directory);
     let started = Node::start(node_config, environment.clone(), open_state, peer).await;
     let (http, node) = (probes.finish().await, started?);
+    let auth = match auth_options(config, &environment, &tls, jwts) {
+        Ok(auth) => auth,
+        Err(error) => return fail_start(node, error).await,
+    };
     let edge_options = EdgeOptions {
         topics: Some(node.topics()),
-        auth: auth_options(config, &environment, &tls, jwts)?,
+        auth,
         allowed_hosts: config.allowed_hosts.clone(),
         observe: ObserveOptions {
             collector_network,
@@ -252,6 +276,12 @@ pub async fn assemble(
         peer: peer_address,
         kafka: kafka_address,
     })
+}
+
+/// Stops a node whose edge cannot start.
+async fn fail_start(node: Node, error: Error) -> Result<Assembled, Error> {
+    node.shutdown().await;
+    Err(error)
 }
 
 /// Returns the address that a port advertises: the configured one, or else the one that it is bound to.

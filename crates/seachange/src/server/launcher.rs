@@ -2,20 +2,14 @@
 //! directory of a removed one.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use environment::Environment;
+use environment::{BoxFuture, Environment};
 use node::StartError;
 use tracing::warn;
 
 use super::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
 use super::config::{Config, Options};
 use super::reuse;
-
-/// Maximum number of attempts for an in-process restart.
-const START_TRIES_MAX: u32 = 30;
-/// Pause between restart attempts.
-const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node's dependencies other than its environment.
 #[derive(Clone)]
@@ -45,34 +39,29 @@ pub(super) struct Launcher {
 }
 
 impl Launcher {
-    pub async fn start(&self) -> Result<Assembled, Error> {
-        if !self.options.founding.reuse_removed {
-            return self.assemble().await;
-        }
-        if reuse::is_pending(&*self.environment.disk, &self.config.data).map_err(|error| self.disk_error(&error))? {
-            self.set_aside()?;
-        }
-        match self.assemble().await {
-            Err(error) if error.removed().is_some() => self.start_as_new_member().await,
-            started => started,
-        }
+    pub fn start(&self) -> BoxFuture<'_, Result<Assembled, Error>> {
+        Box::pin(async move {
+            if !self.options.founding.reuse_removed {
+                return self.assemble().await;
+            }
+            if reuse::is_pending(&*self.environment.disk, &self.config.data).map_err(|error| self.disk_error(&error))? {
+                self.set_aside()?;
+            }
+            match self.assemble().await {
+                Err(error) if error.removed().is_some() => self.start_as_new_member().await,
+                started => started,
+            }
+        })
     }
 
-    async fn assemble(&self) -> Result<Assembled, Error> {
+    pub async fn assemble(&self) -> Result<Assembled, Error> {
         let (disk, data) = (&*self.environment.disk, &self.config.data);
         let mut options = self.options.clone();
         if options.founding.bootstrap && reuse::has_old_data(disk, data).map_err(|error| self.disk_error(&error))? {
             options.founding.bootstrap = false;
         }
         let (environment, state) = (self.environment.clone(), self.dependencies.state.clone());
-        let instance = Box::pin(assemble(
-            &self.config,
-            &options,
-            environment,
-            self.binary.clone(),
-            state,
-        ))
-        .await?;
+        let instance = assemble(&self.config, &options, environment, self.binary.clone(), state).await?;
         if let Some(retention) = self.config.keep_removed
             && let Err(error) = reuse::purge_expired(disk, data, retention, self.environment.clock.wall_ms())
         {
@@ -81,52 +70,9 @@ impl Launcher {
         Ok(instance)
     }
 
-    /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
-    /// its files in use for a while.
-    pub async fn restart(&self) -> Result<Assembled, Error> {
-        let mut tries = 1;
-        loop {
-            match self.assemble().await {
-                Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
-                    warn!(%error, "cannot restart this node yet");
-                    tries += 1;
-                    self.environment.sleep(RESTART_INTERVAL).await;
-                }
-                started => return started,
-            }
-        }
-    }
-
     pub async fn start_as_new_member(&self) -> Result<Assembled, Error> {
-        self.wait_for_state_to_close().await?;
         self.set_aside()?;
-        self.restart().await
-    }
-
-    /// Waits until the previous instance has closed its state store, by opening it. The storage engine addresses its
-    /// files by path, so after the move it could otherwise alter those of the new member.
-    async fn wait_for_state_to_close(&self) -> Result<(), Error> {
-        let entries = self.environment.disk.list(&self.config.data);
-        let mut states = entries.map_err(|error| self.disk_error(&error))?;
-        states.retain(|entry| {
-            entry.is_dir
-                && entry
-                    .path
-                    .file_name()
-                    .is_some_and(|name| name.as_encoded_bytes().starts_with(b"state"))
-        });
-        for state in states {
-            let mut tries = 1;
-            while let Err(error @ store::state::Error::Store { .. }) = (self.dependencies.state)(&state.path).map(drop)
-            {
-                if tries == START_TRIES_MAX {
-                    return Err(self.disk_error(&error));
-                }
-                tries += 1;
-                self.environment.sleep(RESTART_INTERVAL).await;
-            }
-        }
-        Ok(())
+        self.assemble().await
     }
 
     fn set_aside(&self) -> Result<(), Error> {

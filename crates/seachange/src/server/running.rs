@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use environment::{Environment, timeout};
+use environment::{BoxFuture, Environment, timeout};
 use futures::future::{Either, select};
 use machine::{Body, Decision, Feature, PlanMembers};
 use node::ExitReason;
@@ -124,6 +124,15 @@ impl Running {
     /// Runs until the node stops permanently, restarting it in-process when that resolves the problem. Returns the
     /// reason for stopping. The node no longer serves after this returns.
     pub async fn stopped(&mut self) -> String {
+        self.run_until_stopped().await
+    }
+
+    /// Returns a boxed future, so that calling crates do not compile its body again.
+    fn run_until_stopped(&mut self) -> BoxFuture<'_, String> {
+        Box::pin(self.supervise())
+    }
+
+    async fn supervise(&mut self) -> String {
         loop {
             let Some(instance) = &self.node else {
                 return "the node has already stopped".to_owned();
@@ -149,7 +158,7 @@ impl Running {
                 }
                 ExitReason::Restart(reason) => {
                     warn!(reason, "restarting this node");
-                    match self.launcher.restart().await {
+                    match self.launcher.assemble().await {
                         Err(error) if may_reuse && error.removed().is_some() => {
                             (reason, self.launcher.start_as_new_member().await)
                         }
@@ -224,9 +233,16 @@ impl Running {
     }
 
     /// Shuts down gracefully: rejects new requests, completes those in progress, transfers leadership, and stops.
+    /// It waits up to a minute for the node's tasks, so that another node can use the data directory and the ports at once.
     pub async fn shutdown(self) {
         if let Some(instance) = self.node {
             instance.shutdown().await;
+        }
+    }
+
+    pub(crate) async fn shutdown_for_exit(self) {
+        if let Some(instance) = self.node {
+            instance.shutdown_for_exit().await;
         }
     }
 }

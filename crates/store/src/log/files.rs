@@ -45,7 +45,7 @@ impl Files {
         let (finished, prepared) = mpsc::unbounded_channel();
         let is_finishing = Arc::new(AtomicBool::new(false));
         let (worker, is_abandoned) = (environment.clone(), is_finishing.clone());
-        environment.spawn_worker("log-files", async move {
+        environment.spawn_essential_worker("log-files", async move {
             let mut removals = Removals::default();
             while let Some(task) = removals.run_until_task(&mut queue, &worker, &directory).await {
                 match task {

@@ -178,7 +178,7 @@ impl Log {
             clock: environment.clock.clone(),
             metrics: metrics.clone(),
         };
-        environment.spawn_worker("log-writer", writer.run());
+        environment.spawn_essential_worker("log-writer", writer.run());
         let shared = Shared {
             identity,
             memory,

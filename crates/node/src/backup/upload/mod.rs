@@ -57,19 +57,17 @@ pub struct Uploader {
 impl Uploader {
     /// Spawns the tasks. They are separate, so that a large snapshot or a slow deletion does not delay the log.
     pub fn start(self) {
-        let environment = self.watch.environment.clone();
-        environment.spawn("backup hold", self.until_stopped(hold_task::run(self.clone())));
-        environment.spawn("backup log", self.until_stopped(log_task::run(self.clone())));
-        environment.spawn("backup snapshots", self.until_stopped(snapshot_task::run(self.clone())));
-        environment.spawn("backup check", self.until_stopped(integrity_task::run(self.clone())));
-        environment.spawn("backup retention", self.until_stopped(retention::run(self.clone())));
+        self.spawn("backup hold", hold_task::run);
+        self.spawn("backup log", log_task::run);
+        self.spawn("backup snapshots", snapshot_task::run);
+        self.spawn("backup check", integrity_task::run);
+        self.spawn("backup retention", retention::run);
     }
 
-    /// Cancels `task` when the node stops, because a request in progress would keep the node's files open.
-    fn until_stopped<F: Future<Output = ()>>(&self, task: F) -> impl Future<Output = ()> + use<F> {
-        let state = self.watch.state.clone();
-        async move {
-            futures::future::select(std::pin::pin!(state.stop.closed()), Box::pin(task)).await;
-        }
+    /// Spawns a task that is cancelled before the node closes its log.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, name: &'static str, task: fn(Uploader) -> F) {
+        let uploader = self.clone();
+        let task = move || uploader.watch.clone().until_stopped(task(uploader.clone()));
+        self.watch.environment.spawn_restarting(name, task);
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use environment::channel::mpsc;
-use environment::{Environment, Listener};
+use environment::{BoxFuture, Environment, Listener, TaskGroup};
 use host::RehearsalHost;
 use machine::{NodeId, ReadError};
 use parking_lot::{Mutex, RwLock};
@@ -18,6 +18,7 @@ use store::log::Log;
 use store::streams::StreamReader;
 
 use super::node::{Config, Node, StartError};
+use super::supervision::{self, STOP_TIME_MAX};
 use crate::apps::module_cache::{CacheLimits, ModuleCache};
 use crate::backup::pause;
 use crate::backup::upload::BackupProgress;
@@ -65,7 +66,28 @@ struct Applying {
 }
 
 /// Starts a node with the given state backend and peer listener.
-pub async fn start(
+pub fn start(
+    config: Config,
+    environment: Environment,
+    backend: Box<OpenBackend>,
+    peer_listener: Box<dyn Listener>,
+) -> BoxFuture<'static, Result<Node, StartError>> {
+    let Some(tasks) = TaskGroup::of(&environment).cloned() else {
+        let environment = supervision::task_group(environment).environment();
+        return start(config, environment, backend, peer_listener);
+    };
+    Box::pin(async move {
+        let starting = Box::pin(start_in(tasks.clone(), config, environment, backend, peer_listener));
+        let started = tasks.scope(starting).await;
+        if started.is_err() {
+            supervision::stop(&tasks, STOP_TIME_MAX).await;
+        }
+        started
+    })
+}
+
+async fn start_in(
+    tasks: TaskGroup,
     config: Config,
     environment: Environment,
     backend: Box<OpenBackend>,
@@ -91,7 +113,7 @@ pub async fn start(
     let disk_space = DiskSpace::new(config.maintenance.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
     let handle = start_handle(&config, &applying, &leader, &applied_state, disk_space);
-    environment.spawn("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
+    environment.spawn_essential("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
     if opened.founding {
         let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
         founded.map_err(StartError::store)?;
@@ -116,7 +138,8 @@ pub async fn start(
         handle,
         applier_sender: applying.applier_sender,
         exit_reasons: Mutex::new(Some(opened.exit_reasons)),
-        _lock: lock,
+        tasks,
+        lock,
     })
 }
 
@@ -258,7 +281,7 @@ fn run_applier(
     lifecycle: &Lifecycle,
 ) {
     let (queue, shared, lifecycle) = (applier.queue.clone(), applier.shared.clone(), lifecycle.clone());
-    environment.spawn_worker("applier", async move {
+    environment.spawn_essential_worker("applier", async move {
         if let Err(error) = applier.run(receiver, sender).await {
             let reason = error.to_string();
             let backend = shared.read().state.backend();
@@ -359,7 +382,7 @@ fn watch_group(
     let changed = Arc::new(Progress::default());
     let (moved, mut watch, stop) = (changed.clone(), group.watch(), stop.clone());
     let (group, mut observer) = (group.clone(), GroupWatch::new(metrics.clone()));
-    environment.spawn("group watch", async move {
+    environment.spawn_essential("group watch", async move {
         observer.observe(&group.view());
         while !stop.applied.is_closed() && watch.changed().await {
             moved.wake();

@@ -163,7 +163,7 @@ impl Driver {
             applied_state,
             metrics,
         };
-        environment.spawn("driver", driver.run());
+        environment.spawn_essential("driver", driver.run());
         event_sender
     }
 
@@ -235,7 +235,7 @@ impl Driver {
                     super::replies::deliver(proposal, waiting, &group, &metrics, packed).await;
                     settled.send(Event::Settled).ok();
                 };
-                self.environment.spawn("replies", replies.instrument(span));
+                self.environment.spawn_essential("replies", replies.instrument(span));
             }
             Err(error) => {
                 let error = submit_error(error, &self.group);

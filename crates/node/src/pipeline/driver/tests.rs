@@ -73,7 +73,10 @@ async fn start(directory: &Path) -> Node {
         learner: false,
         registry: host::Registry::new(Vec::new()),
         level_max: machine::LEVEL_MAX,
-        log: Default::default(),
+        log: store::log::LogOptions {
+            segment_bytes: 8 << 20,
+            ..Default::default()
+        },
         state: Default::default(),
         streams: Default::default(),
         maintenance: Default::default(),

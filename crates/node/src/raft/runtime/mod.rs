@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use environment::channel::oneshot;
-use environment::{BoxFuture, Environment, with_current};
+use environment::{BoxFuture, Environment, TaskGroup, with_current};
 use futures::FutureExt;
 use openraft::{AsyncRuntime, OptionalSend};
 
@@ -118,12 +118,15 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         let (done, joined) = oneshot::channel();
-        with_current(|environment| {
-            environment.spawn("raft", async move {
-                // The join handle may have been dropped.
-                done.send(future.await).ok();
-            });
+        let task: BoxFuture<'static, ()> = Box::pin(async move {
+            // The join handle may have been dropped.
+            done.send(future.await).ok();
         });
+        match TaskGroup::current() {
+            // openraft does not restart its timer or its replication streams after a panic.
+            Some(group) => group.spawn_essential("raft", task),
+            None => with_current(|environment| environment.tasks.spawn("raft", task)),
+        }
         TaskHandle(joined)
     }
 
