@@ -12,6 +12,7 @@ use machine::{
 use node::replay::Proof;
 
 use crate::replay::{open, proofs, run};
+use crate::simulation::simulate;
 use crate::world::{Member, SkewedClock, World, registry};
 
 /// Returns the transform module, and a copy of it with an extra custom section that has no effect.
@@ -73,81 +74,81 @@ async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn retired_version_module_is_deleted_everywhere() {
-    let mut world = World::new();
-    let later = Arc::new(AtomicU64::new(0));
-    world.environment.clock = Arc::new(SkewedClock {
-        clock: world.environment.clock.clone(),
-        ms: later.clone(),
-    });
-    let [a, b, c] = world.three_of(&[1, 2]).await;
-    let [first, second] = modules();
-    upgraded(&world, &[&a, &b, &c], 1, &first).await;
-    upgraded(&world, &[&a, &b, &c], 2, &second).await;
-    world
-        .until(&a, "the first version's end", |_, catalog| {
-            catalog.is_retired(TRANSFORM, Version(1))
-        })
-        .await;
-    let catalog = a.cluster.catalog();
-    assert_eq!(
-        catalog.modules.len(),
-        2,
-        "an unused module is retained for a while, because a new plan may refer to it"
-    );
-
-    later.store(limits::MODULE_IDLE_MS, Ordering::Relaxed);
-    let (gone, stays) = (Digest::of(&first), Digest::of(&second));
-    for member in [&a, &b, &c] {
-        let is_gone = |catalog: &machine::Catalog| !catalog.modules.contains_key(&gone);
+#[test]
+fn retired_version_module_is_deleted_everywhere() {
+    simulate(async {
+        let mut world = World::new();
+        let later = Arc::new(AtomicU64::new(0));
+        world.environment.clock = Arc::new(SkewedClock {
+            clock: world.environment.clock.clone(),
+            ms: later.clone(),
+        });
+        let [a, b, c] = world.three_of(&[1, 2]).await;
+        let [first, second] = modules();
+        upgraded(&world, &[&a, &b, &c], 1, &first).await;
+        upgraded(&world, &[&a, &b, &c], 2, &second).await;
         world
-            .until(member, "the module's end", |_, catalog| is_gone(catalog))
+            .until(&a, "the first version's end", |_, catalog| {
+                catalog.is_retired(TRANSFORM, Version(1))
+            })
             .await;
-        assert!(member.cluster.catalog().modules.contains_key(&stays));
-    }
-    world.agree(&[&a, &b, &c]).await;
-    assert_eq!(transformed(&a, Consistency::Linearizable).await, "3");
+        let catalog = a.cluster.catalog();
+        assert_eq!(
+            catalog.modules.len(),
+            2,
+            "an unused module is retained for a while, because a new plan may refer to it"
+        );
 
-    // After the restart, the node has neither the deleted module nor a linked version 1 of the adder. It must not need
-    // either.
-    let change = world.plan(&[&a, &b, &c], 2).await;
-    world.switched(&a, change).await;
-    let finalize = ChangeStep {
-        change,
-        step: Step::Finalize,
-        reason: "a test".to_owned(),
-    };
-    world.propose(&[&a, &b, &c], Body::ChangeStep(finalize)).await;
-    world
-        .until(&b, "the first adder's end", |_, catalog| {
-            catalog.is_retired("adder", Version(1))
-        })
-        .await;
-    b.node.shutdown().await;
-    drop(b.cluster);
-    let b = world.start("b", &[2], None).await;
-    let at_once = transformed(&b, Consistency::Stale).await;
-    assert_eq!(at_once, "3", "a read waits until the remaining module is compiled");
-    assert_eq!(world.add(&[&a, &b, &c], 5).await, "10");
-    world.agree(&[&a, &b, &c]).await;
-    assert_eq!(transformed(&b, Consistency::Linearizable).await, "3");
+        later.store(limits::MODULE_IDLE_MS, Ordering::Relaxed);
+        let (gone, stays) = (Digest::of(&first), Digest::of(&second));
+        for member in [&a, &b, &c] {
+            let is_gone = |catalog: &machine::Catalog| !catalog.modules.contains_key(&gone);
+            world
+                .until(member, "the module's end", |_, catalog| is_gone(catalog))
+                .await;
+            assert!(member.cluster.catalog().modules.contains_key(&stays));
+        }
+        world.settled(&[&a, &b, &c]).await;
+        assert_eq!(transformed(&a, Consistency::Linearizable).await, "3");
 
-    // Replay reads each module from the log entries that uploaded it.
-    for member in [a, b, c] {
-        member.node.shutdown().await;
-        drop(member.cluster);
-    }
-    let archive = open(&world, "a").expect("the data directory is unlocked");
-    let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
-    let proofs = proofs(&steps);
-    assert!(proofs.iter().all(Proof::is_equal), "{proofs:#?}");
-    assert_eq!(
-        steps
-            .iter()
-            .flat_map(|step| &step.rules)
-            .filter(|rule| rule.is_switch())
-            .count(),
-        4
-    );
+        // After the restart, the node has neither the deleted module nor a linked version 1 of the adder. It must not need
+        // either.
+        let change = world.plan(&[&a, &b, &c], 2).await;
+        world.switched(&a, change).await;
+        let finalize = ChangeStep {
+            change,
+            step: Step::Finalize,
+            reason: "a test".to_owned(),
+        };
+        world.propose(&[&a, &b, &c], Body::ChangeStep(finalize)).await;
+        world
+            .until(&b, "the first adder's end", |_, catalog| {
+                catalog.is_retired("adder", Version(1))
+            })
+            .await;
+        b.node.shutdown().await;
+        let b = world.start("b", &[2], None).await;
+        let at_once = transformed(&b, Consistency::Stale).await;
+        assert_eq!(at_once, "3", "a read waits until the remaining module is compiled");
+        assert_eq!(world.add(&[&a, &b, &c], 5).await, "10");
+        world.settled(&[&a, &b, &c]).await;
+        assert_eq!(transformed(&b, Consistency::Linearizable).await, "3");
+
+        // Replay reads each module from the log entries that uploaded it.
+        for member in [a, b, c] {
+            member.node.shutdown().await;
+        }
+        let archive = open(&world, "a").expect("the data directory is unlocked");
+        let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
+        let proofs = proofs(&steps);
+        assert!(proofs.iter().all(Proof::is_equal), "{proofs:#?}");
+        assert_eq!(
+            steps
+                .iter()
+                .flat_map(|step| &step.rules)
+                .filter(|rule| rule.is_switch())
+                .count(),
+            4
+        );
+    });
 }

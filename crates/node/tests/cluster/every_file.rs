@@ -13,6 +13,7 @@ use node::{ExitReason, StartError};
 use sdk::{Application, Command, Context, Refusal, Reply};
 use store::log::LogOptions;
 
+use crate::simulation::simulate;
 use crate::world::{Adder, Member, WAIT_TIMEOUT, World, manifest, stop};
 
 const STREAM: &str = "adder.added";
@@ -197,53 +198,55 @@ const REMEDIES: [&str; 5] = [
     "put the file back",
 ];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn any_file_corruption_recovers_or_reports_remedy() {
-    let mut world = World::new();
-    // Small segments keep the per-case copy cheap.
-    world.log = LogOptions {
-        segment_bytes: 64 << 10,
-        ..LogOptions::default()
-    };
-    filled(&world).await;
-    let whole = world.data("whole");
-    let files = copy(&whole, &world.data("list"));
-    let files: Vec<PathBuf> = files
-        .iter()
-        .map(|file| file.strip_prefix(world.data("list")).unwrap().to_owned())
-        .collect();
-    for kind in ["identity", "log", "state", "streams", "snapshots"] {
-        assert!(files.iter().any(|file| file.starts_with(kind)), "{kind}: {files:?}");
-    }
-    let cases = files
-        .iter()
-        .flat_map(|file| CORRUPTIONS.iter().map(move |way| (file, way)));
-    let seen = futures::stream::iter(cases.enumerate()).map(|(number, (file, (how, damage)))| {
-        let (world, whole) = (&world, &whole);
-        async move {
-            let name = format!("node-{number}");
-            copy(whole, &world.data(&name));
-            damage(&world.data(&name).join(file));
-            let outcome = timeout(&world.environment, 2 * WAIT_TIMEOUT, run_until_recovered(world, &name)).await;
-            let outcome = outcome.unwrap_or_else(|_| Err("timed out".to_owned()));
-            fs::remove_dir_all(world.data(&name)).ok();
-            let what = format!("{}: {how}", file.display());
-            // A single node can rebuild its rows, events and snapshots from its log.
-            let must_come_back = ["state", "streams", "snapshots"]
-                .iter()
-                .any(|kind| file.starts_with(kind));
-            match outcome {
-                Ok(()) => None,
-                Err(text) if must_come_back => Some(format!("{what}: did not recover: {text}")),
-                Err(text) if REMEDIES.iter().any(|way| text.contains(way)) => None,
-                Err(text) => Some(format!("{what}: no remedy in the message: {text}")),
-            }
+#[test]
+fn any_file_corruption_recovers_or_reports_remedy() {
+    simulate(async {
+        let mut world = World::new().on_disk();
+        // Small segments keep the per-case copy cheap.
+        world.log = LogOptions {
+            segment_bytes: 64 << 10,
+            ..LogOptions::default()
+        };
+        filled(&world).await;
+        let whole = world.data("whole");
+        let files = copy(&whole, &world.data("list"));
+        let files: Vec<PathBuf> = files
+            .iter()
+            .map(|file| file.strip_prefix(world.data("list")).unwrap().to_owned())
+            .collect();
+        for kind in ["identity", "log", "state", "streams", "snapshots"] {
+            assert!(files.iter().any(|file| file.starts_with(kind)), "{kind}: {files:?}");
         }
+        let cases = files
+            .iter()
+            .flat_map(|file| CORRUPTIONS.iter().map(move |way| (file, way)));
+        let seen = futures::stream::iter(cases.enumerate()).map(|(number, (file, (how, damage)))| {
+            let (world, whole) = (&world, &whole);
+            async move {
+                let name = format!("node-{number}");
+                copy(whole, &world.data(&name));
+                damage(&world.data(&name).join(file));
+                let outcome = timeout(&world.environment, 2 * WAIT_TIMEOUT, run_until_recovered(world, &name)).await;
+                let outcome = outcome.unwrap_or_else(|_| Err("timed out".to_owned()));
+                fs::remove_dir_all(world.data(&name)).ok();
+                let what = format!("{}: {how}", file.display());
+                // A single node can rebuild its rows, events and snapshots from its log.
+                let must_come_back = ["state", "streams", "snapshots"]
+                    .iter()
+                    .any(|kind| file.starts_with(kind));
+                match outcome {
+                    Ok(()) => None,
+                    Err(text) if must_come_back => Some(format!("{what}: did not recover: {text}")),
+                    Err(text) if REMEDIES.iter().any(|way| text.contains(way)) => None,
+                    Err(text) => Some(format!("{what}: no remedy in the message: {text}")),
+                }
+            }
+        });
+        let wrong: Vec<String> = seen
+            .buffer_unordered(CONCURRENCY)
+            .filter_map(|wrong| async { wrong })
+            .collect()
+            .await;
+        assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
     });
-    let wrong: Vec<String> = seen
-        .buffer_unordered(CONCURRENCY)
-        .filter_map(|wrong| async { wrong })
-        .collect()
-        .await;
-    assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
 }

@@ -7,6 +7,7 @@ use host::{NativeApplication, Registry};
 use machine::{Consistency, Read, ReadValue, TimerBacklog, Version};
 use sdk::{Application, Command, Context, Refusal, Reply};
 
+use crate::simulation::simulate;
 use crate::world::{Member, SkewedClock, World, stop};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -48,25 +49,29 @@ async fn exists(node: &Member, consistency: Consistency) -> bool {
     node.cluster.read(read, consistency).await.expect("a response").value != ReadValue::Document(None)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn idle_node_hides_rows_by_the_clock() {
+#[test]
+fn idle_node_hides_rows_by_the_clock() {
     for consistency in [Consistency::Stale, Consistency::Linearizable] {
-        let (_world, node, clock_ms) = start(1).await;
-        assert!(exists(&node, consistency).await);
-        clock_ms.store(2 * HOUR_MS, Ordering::Relaxed);
-        assert!(!exists(&node, consistency).await);
-        stop(node).await;
+        simulate(async {
+            let (_world, node, clock_ms) = start(1).await;
+            assert!(exists(&node, consistency).await);
+            clock_ms.store(2 * HOUR_MS, Ordering::Relaxed);
+            assert!(!exists(&node, consistency).await);
+            stop(node).await;
+        });
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn backlog_is_reported_and_drained() {
-    let (world, node, clock_ms) = start(3000).await;
-    assert_eq!(node.cluster.timer_backlog(), TimerBacklog::default());
-    clock_ms.store(2 * HOUR_MS, Ordering::Relaxed);
-    let backlog = node.cluster.timer_backlog();
-    assert!(backlog.due > 0 && backlog.lag_ms >= HOUR_MS, "{backlog:?}");
-    let is_drained = || node.cluster.timer_backlog() == TimerBacklog::default();
-    world.until(&node, "an empty backlog", |_, _| is_drained()).await;
-    stop(node).await;
+#[test]
+fn backlog_is_reported_and_drained() {
+    simulate(async {
+        let (world, node, clock_ms) = start(3000).await;
+        assert_eq!(node.cluster.timer_backlog(), TimerBacklog::default());
+        clock_ms.store(2 * HOUR_MS, Ordering::Relaxed);
+        let backlog = node.cluster.timer_backlog();
+        assert!(backlog.due > 0 && backlog.lag_ms >= HOUR_MS, "{backlog:?}");
+        let is_drained = || node.cluster.timer_backlog() == TimerBacklog::default();
+        world.until(&node, "an empty backlog", |_, _| is_drained()).await;
+        stop(node).await;
+    });
 }

@@ -11,10 +11,11 @@ use environment::{Disk, Entry, File, FileLock, timeout};
 use machine::{Body, Catalog, ChangeStep, Consistency, Decision, Request, Stage, Step, SubmitError};
 use node::limits::DISK_START_BYTES_MIN;
 
+use crate::simulation::simulate;
 use crate::snapshots::{eager, purged};
 use crate::world::{Member, WAIT_TIMEOUT, World, total};
 
-/// A wrapper around the real disk that reports the amount of free space that the test sets.
+/// A wrapper around a disk that reports the amount of free space that the test sets.
 struct LimitedDisk {
     inner: Arc<dyn Disk>,
     free: Arc<AtomicU64>,
@@ -95,164 +96,174 @@ async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<
     assert!(waited.await.is_ok(), "timed out waiting for {what}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn full_disk_rejects_writes_until_space_is_freed() {
-    let mut world = World::new();
-    let (free, _) = limit_disk(&mut world, u64::MAX);
-    let a = world.start("a", &[1], None).await;
-    let change = world.plan(&[&a], 1).await;
-    world.switched(&a, change).await;
-    world.add(&[&a], 1).await;
-    free.store(world.maintenance.disk_reserve_bytes - 1, Ordering::Relaxed);
-    until(
-        &world,
-        &a,
-        "the refusal",
-        |reply| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("reserved")),
-    )
-    .await;
-    let before = a.cluster.status().applied;
-    // Acknowledged data is still readable.
-    assert!(
-        total(&a, Consistency::Linearizable)
-            .await
-            .1
-            .parse::<u64>()
-            .is_ok_and(|total| total >= 1)
-    );
-    assert_eq!(a.cluster.status().applied, before, "nothing was written");
-    free.store(u64::MAX, Ordering::Relaxed);
-    until(&world, &a, "an acknowledgement", Result::is_ok).await;
-    a.node.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn change_can_be_aborted_on_full_disks() {
-    let mut world = World::new();
-    let (free, queries) = limit_disk(&mut world, u64::MAX);
-    let [a, b, c] = world.three_of(&[1]).await;
-    let all = [&a, &b, &c];
-    // No node can run version 2.
-    let change = world.plan(&all, 2).await;
-    world.agree(&all).await;
-    // First make the leader reject commands, so that none is in flight. Then reduce the space until the followers
-    // reject entries too.
-    for bytes in [
-        world.maintenance.disk_reserve_bytes - 1,
-        world.maintenance.disk_reserve_bytes / 4,
-    ] {
-        free.store(bytes, Ordering::Relaxed);
-        // All nodes poll the free space at the same interval.
-        let before = queries.load(Ordering::Relaxed);
-        while queries.load(Ordering::Relaxed) < before + 9 {
-            world.environment.sleep(Duration::from_millis(20)).await;
-        }
-    }
-    let refused = futures::future::join_all(all.map(|member| member.cluster.submit(request()))).await;
-    let is_full =
-        |reply: &Result<_, _>| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("abort"));
-    assert!(refused.iter().any(is_full), "{refused:?}");
-    let abort = ChangeStep {
-        change,
-        step: Step::Abort,
-        reason: "no room".into(),
-    };
-    let aborted = world.propose(&all, Body::ChangeStep(abort)).await;
-    assert!(matches!(aborted, Decision::Done { .. }), "{aborted:?}");
-    for member in all {
-        let is_aborted = |catalog: &Catalog| catalog.changes[&change].stage == Stage::Aborted;
-        world
-            .until(member, "the end of the change", |_, catalog| is_aborted(catalog))
-            .await;
-    }
-    for member in [a, b, c] {
-        member.node.shutdown().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn full_follower_catches_up_after_space_is_freed() {
-    let mut world = World::new();
-    let a = world.start("a", &[1], None).await;
-    let b = world.start("b", &[1], Some(&a.peer)).await;
-    let (free, _) = limit_disk(&mut world, u64::MAX);
-    let c = world.start("c", &[1], Some(&a.peer)).await;
-    world.voters(&a, 3).await;
-    let change = world.plan(&[&a, &b, &c], 1).await;
-    world.switched(&a, change).await;
-    world.agree(&[&a, &b, &c]).await;
-    free.store(1, Ordering::Relaxed);
-    // The follower only polls its free space periodically, so append entries until it falls behind.
-    let mut sum = 0_u64;
-    let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
-        while c.cluster.status().last.0 + 20 > a.cluster.status().last.0 {
-            sum = world.add(&[&a, &b], 1).await.parse().unwrap_or_default();
-        }
-    });
-    assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
-    free.store(u64::MAX, Ordering::Relaxed);
-    world.agree(&[&a, &b, &c]).await;
-    assert_eq!(total(&c, Consistency::Linearizable).await.1, sum.to_string());
-    for member in [a, b, c] {
-        member.node.shutdown().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn startup_waits_for_free_space() {
-    let mut world = World::new();
-    let (free, queries) = limit_disk(&mut world, 0);
-    let (start, room) = (world.start("a", &[1], None), async {
-        // The node has polled more than once, so it is still waiting.
-        while queries.load(Ordering::Relaxed) < 2 {
-            world.environment.sleep(std::time::Duration::from_millis(10)).await;
-        }
+#[test]
+fn full_disk_rejects_writes_until_space_is_freed() {
+    simulate(async {
+        let mut world = World::new();
+        let (free, _) = limit_disk(&mut world, u64::MAX);
+        let a = world.start("a", &[1], None).await;
+        let change = world.plan(&[&a], 1).await;
+        world.switched(&a, change).await;
+        world.add(&[&a], 1).await;
+        free.store(world.maintenance.disk_reserve_bytes - 1, Ordering::Relaxed);
+        until(
+            &world,
+            &a,
+            "the refusal",
+            |reply| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("reserved")),
+        )
+        .await;
+        let before = a.cluster.status().applied;
+        // Acknowledged data is still readable.
+        assert!(
+            total(&a, Consistency::Linearizable)
+                .await
+                .1
+                .parse::<u64>()
+                .is_ok_and(|total| total >= 1)
+        );
+        assert_eq!(a.cluster.status().applied, before, "nothing was written");
         free.store(u64::MAX, Ordering::Relaxed);
+        until(&world, &a, "an acknowledgement", Result::is_ok).await;
+        a.node.shutdown().await;
     });
-    let (a, ()) = futures::future::join(start, room).await;
-    let change = world.plan(&[&a], 1).await;
-    world.switched(&a, change).await;
-    assert_eq!(world.add(&[&a], 1).await, "1");
-    a.node.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn full_follower_defers_snapshot_download() {
-    let mut world = eager();
-    let a = world.start("a", &[1], None).await;
-    let b = world.start("b", &[1], Some(&a.peer)).await;
-    let (free, _) = limit_disk(&mut world, u64::MAX);
-    let c = world.start("c", &[1], Some(&a.peer)).await;
-    world.voters(&a, 3).await;
-    let change = world.plan(&[&a, &b, &c], 1).await;
-    world.switched(&a, change).await;
-    world.agree(&[&a, &b, &c]).await;
-    free.store(1, Ordering::Relaxed);
-    let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
-        while c.cluster.status().last.0 + 200 > a.cluster.status().last.0 {
-            world.add(&[&a, &b], 1).await;
+#[test]
+fn change_can_be_aborted_on_full_disks() {
+    simulate(async {
+        let mut world = World::new();
+        let (free, queries) = limit_disk(&mut world, u64::MAX);
+        let [a, b, c] = world.three_of(&[1]).await;
+        let all = [&a, &b, &c];
+        // No node can run version 2.
+        let change = world.plan(&all, 2).await;
+        world.settled(&all).await;
+        // First make the leader reject commands, so that none is in flight. Then reduce the space until the followers
+        // reject entries too.
+        for bytes in [
+            world.maintenance.disk_reserve_bytes - 1,
+            world.maintenance.disk_reserve_bytes / 4,
+        ] {
+            free.store(bytes, Ordering::Relaxed);
+            // All nodes poll the free space at the same interval.
+            let before = queries.load(Ordering::Relaxed);
+            while queries.load(Ordering::Relaxed) < before + 9 {
+                world.environment.sleep(Duration::from_millis(20)).await;
+            }
+        }
+        let refused = futures::future::join_all(all.map(|member| member.cluster.submit(request()))).await;
+        let is_full =
+            |reply: &Result<_, _>| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("abort"));
+        assert!(refused.iter().any(is_full), "{refused:?}");
+        let abort = ChangeStep {
+            change,
+            step: Step::Abort,
+            reason: "no room".into(),
+        };
+        let aborted = world.propose(&all, Body::ChangeStep(abort)).await;
+        assert!(matches!(aborted, Decision::Done { .. }), "{aborted:?}");
+        for member in all {
+            let is_aborted = |catalog: &Catalog| catalog.changes[&change].stage == Stage::Aborted;
+            world
+                .until(member, "the end of the change", |_, catalog| is_aborted(catalog))
+                .await;
+        }
+        for member in [a, b, c] {
+            member.node.shutdown().await;
         }
     });
-    assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
-    for member in [&a, &b] {
-        purged(&world, member, c.cluster.status().last).await;
-    }
-    // Try less than the space needed to start, and then exactly that amount, which a snapshot would reduce. The leader
-    // keeps offering the snapshot.
-    for bytes in [1, DISK_START_BYTES_MIN] {
-        free.store(bytes, Ordering::Relaxed);
-        let ended = timeout(&world.environment, Duration::from_secs(2), c.node.ended()).await;
-        assert!(ended.is_err(), "with {bytes} bytes: {ended:?}");
-    }
-    let gone = timeout(&world.environment, WAIT_TIMEOUT, async {
-        while world.data("c").join("incoming").exists() {
-            world.environment.sleep(Duration::from_millis(10)).await;
+}
+
+#[test]
+fn full_follower_catches_up_after_space_is_freed() {
+    simulate(async {
+        let mut world = World::new();
+        let a = world.start("a", &[1], None).await;
+        let b = world.start("b", &[1], Some(&a.peer)).await;
+        let (free, _) = limit_disk(&mut world, u64::MAX);
+        let c = world.start("c", &[1], Some(&a.peer)).await;
+        world.voters(&a, 3).await;
+        let change = world.plan(&[&a, &b, &c], 1).await;
+        world.switched(&a, change).await;
+        world.settled(&[&a, &b, &c]).await;
+        free.store(1, Ordering::Relaxed);
+        // The follower only polls its free space periodically, so append entries until it falls behind.
+        let mut sum = 0_u64;
+        let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
+            while c.cluster.status().last.0 + 20 > a.cluster.status().last.0 {
+                sum = world.add(&[&a, &b], 1).await.parse().unwrap_or_default();
+            }
+        });
+        assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
+        free.store(u64::MAX, Ordering::Relaxed);
+        world.settled(&[&a, &b, &c]).await;
+        assert_eq!(total(&c, Consistency::Linearizable).await.1, sum.to_string());
+        for member in [a, b, c] {
+            member.node.shutdown().await;
         }
     });
-    assert!(gone.await.is_ok(), "the partial download is deleted");
-    free.store(u64::MAX, Ordering::Relaxed);
-    let c = world.catch_up("c", c, &[&a, &b]).await;
-    for member in [a, b, c] {
-        member.node.shutdown().await;
-    }
+}
+
+#[test]
+fn startup_waits_for_free_space() {
+    simulate(async {
+        let mut world = World::new();
+        let (free, queries) = limit_disk(&mut world, 0);
+        let (start, room) = (world.start("a", &[1], None), async {
+            // The node has polled more than once, so it is still waiting.
+            while queries.load(Ordering::Relaxed) < 2 {
+                world.environment.sleep(std::time::Duration::from_millis(10)).await;
+            }
+            free.store(u64::MAX, Ordering::Relaxed);
+        });
+        let (a, ()) = futures::future::join(start, room).await;
+        let change = world.plan(&[&a], 1).await;
+        world.switched(&a, change).await;
+        assert_eq!(world.add(&[&a], 1).await, "1");
+        a.node.shutdown().await;
+    });
+}
+
+#[test]
+fn full_follower_defers_snapshot_download() {
+    simulate(async {
+        let mut world = eager();
+        let a = world.start("a", &[1], None).await;
+        let b = world.start("b", &[1], Some(&a.peer)).await;
+        let (free, _) = limit_disk(&mut world, u64::MAX);
+        let c = world.start("c", &[1], Some(&a.peer)).await;
+        world.voters(&a, 3).await;
+        let change = world.plan(&[&a, &b, &c], 1).await;
+        world.switched(&a, change).await;
+        world.settled(&[&a, &b, &c]).await;
+        free.store(1, Ordering::Relaxed);
+        let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
+            while c.cluster.status().last.0 + 200 > a.cluster.status().last.0 {
+                world.add(&[&a, &b], 1).await;
+            }
+        });
+        assert!(stuck.await.is_ok(), "the full follower stops accepting entries");
+        for member in [&a, &b] {
+            purged(&world, member, c.cluster.status().last).await;
+        }
+        // Try less than the space needed to start, and then exactly that amount, which a snapshot would reduce. The leader
+        // keeps offering the snapshot.
+        for bytes in [1, DISK_START_BYTES_MIN] {
+            free.store(bytes, Ordering::Relaxed);
+            let ended = timeout(&world.environment, Duration::from_secs(2), c.node.ended()).await;
+            assert!(ended.is_err(), "with {bytes} bytes: {ended:?}");
+        }
+        let gone = timeout(&world.environment, WAIT_TIMEOUT, async {
+            while world.exists(&world.data("c").join("incoming")) {
+                world.environment.sleep(Duration::from_millis(10)).await;
+            }
+        });
+        assert!(gone.await.is_ok(), "the partial download is deleted");
+        free.store(u64::MAX, Ordering::Relaxed);
+        let c = world.catch_up("c", c, &[&a, &b]).await;
+        for member in [a, b, c] {
+            member.node.shutdown().await;
+        }
+    });
 }

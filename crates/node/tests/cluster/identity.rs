@@ -7,6 +7,7 @@ use machine::{ClusterId, Consistency, Level, NodeId};
 use node::StartError;
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 
+use crate::simulation::simulate;
 use crate::world::{ITSELF, WAIT_TIMEOUT, World, stop, total};
 
 fn remove(data: &Path, parts: &[&str]) {
@@ -48,152 +49,167 @@ async fn assert_log_missing(world: &World, name: &str, remedies: &[&str]) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn voter_without_log_requires_rebuild() {
-    let world = World::new();
-    let [a, b, mut c] = world.three(5).await;
-    let everything = ["log", "state", "streams", "snapshots"];
-    for parts in [&everything[..], &["log"], &["log", "state"]] {
-        stop(c).await;
-        remove(&world.data("c"), parts);
-        for _ in 0..2 {
-            assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
+#[test]
+fn voter_without_log_requires_rebuild() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let [a, b, mut c] = world.three(5).await;
+        let everything = ["log", "state", "streams", "snapshots"];
+        for parts in [&everything[..], &["log"], &["log", "state"]] {
+            stop(c).await;
+            remove(&world.data("c"), parts);
+            for _ in 0..2 {
+                assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
+            }
+            node::request_rebuild(&world.environment.disk, &world.data("c"), "a test")
+                .expect("the rebuild is recorded");
+            c = world.start("c", &[1], None).await;
+            world.settled(&[&a, &b, &c]).await;
+            assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
         }
-        node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
-        c = world.start("c", &[1], None).await;
-        world.agree(&[&a, &b, &c]).await;
-        assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
-    }
-    // The log directory exists, but its segments are missing.
-    stop(c).await;
-    remove(&world.data("c"), &["state", "snapshots"]);
-    remove_segments(&world.data("c"));
-    assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
-    for member in [a, b] {
-        stop(member).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn derived_data_is_rebuilt_despite_purged_log() {
-    let mut world = World::new();
-    world.maintenance.snapshot_log_bytes = 1;
-    world.maintenance.log_keep_entries = 0;
-    let [a, b, mut c] = world.three(100).await;
-    let log = c.node.log();
-    let purged = timeout(&world.environment, WAIT_TIMEOUT, async {
-        while log.purged().is_none() {
-            world.add(&[&a, &b, &c], 0).await;
+        // The log directory exists, but its segments are missing.
+        stop(c).await;
+        remove(&world.data("c"), &["state", "snapshots"]);
+        remove_segments(&world.data("c"));
+        assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
+        for member in [a, b] {
+            stop(member).await;
         }
     });
-    purged.await.expect("the log is purged");
-    drop(log);
-    for parts in [&["snapshots"][..], &["state"], &["state", "snapshots", "streams"]] {
-        stop(c).await;
-        remove(&world.data("c"), parts);
-        c = world.start("c", &[1], None).await;
-        c = world.catch_up("c", c, &[&a, &b]).await;
-    }
-    for member in [a, b, c] {
-        stop(member).await;
-    }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn founder_without_data_does_not_bootstrap_again() {
-    let world = World::new();
-    let a = world.start("a", &[1], None).await;
-    let change = world.plan(&[&a], 1).await;
-    world.switched(&a, change).await;
-    world.add(&[&a], 1).await;
-    stop(a).await;
-    remove(&world.data("a"), &["state"]);
-    let a = world.start("a", &[1], None).await;
-    assert_eq!(world.add(&[&a], 1).await, "2", "the state is rebuilt from the log");
-    stop(a).await;
-
-    remove(&world.data("a"), &["state"]);
-    remove_segments(&world.data("a"));
-    assert_log_missing(&world, "a", &["seachange restore"]).await;
-    remove(&world.data("a"), &["log", "notes", "lock"]);
-    assert_log_missing(&world, "a", &["--join"]).await;
+#[test]
+fn derived_data_is_rebuilt_despite_purged_log() {
+    simulate(async {
+        let mut world = World::new().on_disk();
+        world.maintenance.snapshot_log_bytes = 1;
+        world.maintenance.log_keep_entries = 0;
+        let [a, b, mut c] = world.three(100).await;
+        let log = c.node.log();
+        let purged = timeout(&world.environment, WAIT_TIMEOUT, async {
+            while log.purged().is_none() {
+                world.add(&[&a, &b, &c], 0).await;
+            }
+        });
+        purged.await.expect("the log is purged");
+        drop(log);
+        for parts in [&["snapshots"][..], &["state"], &["state", "snapshots", "streams"]] {
+            stop(c).await;
+            remove(&world.data("c"), parts);
+            c = world.start("c", &[1], None).await;
+            c = world.catch_up("c", c, &[&a, &b]).await;
+        }
+        for member in [a, b, c] {
+            stop(member).await;
+        }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn log_without_identity_is_rejected_and_preserved() {
-    let world = World::new();
-    let a = world.start("a", &[1], None).await;
-    stop(a).await;
-    let file = world.data("a").join(IDENTITY_FILE);
-    let bytes = std::fs::read(&file).expect("an identity");
-    std::fs::remove_file(&file).expect("it can be removed");
-    let error = start_error(&world, "a").await;
-    assert!(matches!(error, StartError::IdentityMissing(_)), "{error:?}");
-    std::fs::write(&file, bytes).expect("it can be written");
-    stop(world.start("a", &[1], None).await).await;
+#[test]
+fn founder_without_data_does_not_bootstrap_again() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let a = world.start("a", &[1], None).await;
+        let change = world.plan(&[&a], 1).await;
+        world.switched(&a, change).await;
+        world.add(&[&a], 1).await;
+        stop(a).await;
+        remove(&world.data("a"), &["state"]);
+        let a = world.start("a", &[1], None).await;
+        assert_eq!(world.add(&[&a], 1).await, "2", "the state is rebuilt from the log");
+        stop(a).await;
+
+        remove(&world.data("a"), &["state"]);
+        remove_segments(&world.data("a"));
+        assert_log_missing(&world, "a", &["seachange restore"]).await;
+        remove(&world.data("a"), &["log", "notes", "lock"]);
+        assert_log_missing(&world, "a", &["--join"]).await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn interrupted_restore_does_not_start() {
-    for left in [node::RESTORE_STAGING, "state"] {
+#[test]
+fn log_without_identity_is_rejected_and_preserved() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let a = world.start("a", &[1], None).await;
+        stop(a).await;
+        let file = world.data("a").join(IDENTITY_FILE);
+        let bytes = std::fs::read(&file).expect("an identity");
+        std::fs::remove_file(&file).expect("it can be removed");
+        let error = start_error(&world, "a").await;
+        assert!(matches!(error, StartError::IdentityMissing(_)), "{error:?}");
+        std::fs::write(&file, bytes).expect("it can be written");
+        stop(world.start("a", &[1], None).await).await;
+    });
+}
+
+#[test]
+fn interrupted_restore_does_not_start() {
+    simulate(async {
+        for left in [node::RESTORE_STAGING, "state"] {
+            let world = World::new().on_disk();
+            std::fs::create_dir_all(world.data("a").join(left)).expect("a directory");
+            let text = start_error(&world, "a").await.to_string();
+            assert!(text.contains("restore"), "{text}");
+            assert!(!world.exists(&world.data("a").join(IDENTITY_FILE)));
+        }
+    });
+}
+
+#[test]
+fn interrupted_first_start_is_retried() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let disk = &*world.environment.disk;
+        let owner = |cluster, node| store::log::Identity {
+            cluster: ClusterId(cluster),
+            node: NodeId(node),
+        };
+        let unfinished = |cluster| StoredIdentity {
+            cluster: ClusterId(cluster),
+            node: NodeId(0),
+            nonce: 9,
+            level: Level(1),
+        };
+        let first = world.start("first", &[1], None).await;
+        // Interrupt the first start after each step: with a provisional identity, and with a log, which may be from a
+        // different attempt.
+        for (name, cluster, log, join) in [
+            ("asked", 0, None, None),
+            ("founding", 7, None, None),
+            ("founded", 7, Some(owner(7, 1)), None),
+            ("joined", 0, Some(owner(7, 3)), Some(&*first.peer)),
+            ("founds after all", 0, Some(owner(7, 3)), None),
+        ] {
+            let data = world.data(name);
+            std::fs::create_dir_all(&data).expect("a directory");
+            identity::write(disk, &data, &unfinished(cluster)).expect("it can be written");
+            if let Some(owner) = log {
+                store::log::begin(disk, &data.join("log"), owner).expect("a log");
+            }
+            let node = world.start(name, &[1], join).await;
+            if cluster != 0 {
+                assert_eq!(node.cluster.status().cluster, ClusterId(cluster), "{name}");
+            }
+            stop(node).await;
+            stop(world.start(name, &[1], join).await).await;
+        }
+        stop(first).await;
+    });
+}
+
+#[test]
+fn joining_self_fails_only_on_first_start() {
+    simulate(async {
         let world = World::new();
-        std::fs::create_dir_all(world.data("a").join(left)).expect("a directory");
-        let text = start_error(&world, "a").await.to_string();
-        assert!(text.contains("restore"), "{text}");
-        assert!(!world.data("a").join(IDENTITY_FILE).exists());
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn interrupted_first_start_is_retried() {
-    let world = World::new();
-    let disk = &*world.environment.disk;
-    let owner = |cluster, node| store::log::Identity {
-        cluster: ClusterId(cluster),
-        node: NodeId(node),
-    };
-    let unfinished = |cluster| StoredIdentity {
-        cluster: ClusterId(cluster),
-        node: NodeId(0),
-        nonce: 9,
-        level: Level(1),
-    };
-    let first = world.start("first", &[1], None).await;
-    // Interrupt the first start after each step: with a provisional identity, and with a log, which may be from a
-    // different attempt.
-    for (name, cluster, log, join) in [
-        ("asked", 0, None, None),
-        ("founding", 7, None, None),
-        ("founded", 7, Some(owner(7, 1)), None),
-        ("joined", 0, Some(owner(7, 3)), Some(&*first.peer)),
-        ("founds after all", 0, Some(owner(7, 3)), None),
-    ] {
-        let data = world.data(name);
-        std::fs::create_dir_all(&data).expect("a directory");
-        identity::write(disk, &data, &unfinished(cluster)).expect("it can be written");
-        if let Some(owner) = log {
-            store::log::begin(disk, &data.join("log"), owner).expect("a log");
-        }
-        let node = world.start(name, &[1], join).await;
-        if cluster != 0 {
-            assert_eq!(node.cluster.status().cluster, ClusterId(cluster), "{name}");
-        }
-        stop(node).await;
-        stop(world.start(name, &[1], join).await).await;
-    }
-    stop(first).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn joining_self_fails_only_on_first_start() {
-    let world = World::new();
-    let started = world.try_start("a", &[1], Some(ITSELF)).await;
-    let error = started.err();
-    assert!(matches!(error, Some(StartError::JoinsItself(_))), "{error:?}");
-    // Without `--join`, the same directory bootstraps a cluster. After that, a `--join` that names the node itself is
-    // harmless.
-    stop(world.start("a", &[1], None).await).await;
-    stop(world.start("a", &[1], Some(ITSELF)).await).await;
+        let started = world.try_start("a", &[1], Some(ITSELF)).await;
+        let error = started.err();
+        assert!(matches!(error, Some(StartError::JoinsItself(_))), "{error:?}");
+        // Without `--join`, the same directory bootstraps a cluster. After that, a `--join` that names the node itself is
+        // harmless.
+        stop(world.start("a", &[1], None).await).await;
+        stop(world.start("a", &[1], Some(ITSELF)).await).await;
+    });
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -210,45 +226,47 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn duplicate_node_is_rejected_or_reported() {
-    let world = World::new();
-    let [a, b, c] = world.three(3).await;
-    stop(c).await;
-    copy(&world.data("c"), &world.data("copy"));
-    let c = world.start("c", &[1], None).await;
-    let error = world.try_start("copy", &[1], None).await.err();
-    assert!(
-        matches!(&error, Some(StartError::RunsElsewhere { address, .. }) if *address == c.peer),
-        "{error:?}"
-    );
+#[test]
+fn duplicate_node_is_rejected_or_reported() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let [a, b, c] = world.three(3).await;
+        stop(c).await;
+        copy(&world.data("c"), &world.data("copy"));
+        let c = world.start("c", &[1], None).await;
+        let error = world.try_start("copy", &[1], None).await.err();
+        assert!(
+            matches!(&error, Some(StartError::RunsElsewhere { address, .. }) if *address == c.peer),
+            "{error:?}"
+        );
 
-    // The copy cannot be detected while the original is stopped.
-    stop(c).await;
-    let copy = world.start("copy", &[1], None).await;
-    world
-        .until(&copy, "a leader", |status, _| status.leader.is_some())
-        .await;
-    let c = world.start("c", &[1], None).await;
-    for member in [&a, &b] {
+        // The copy cannot be detected while the original is stopped.
+        stop(c).await;
+        let copy = world.start("copy", &[1], None).await;
         world
-            .until(member, "a report", |status, _| {
-                let both = |problem: &machine::Problem| {
-                    problem.kind == machine::ProblemKind::DuplicateNode
-                        && problem.message.contains(&c.peer)
-                        && problem.message.contains(&copy.peer)
-                };
-                status.problems.iter().any(both)
-            })
+            .until(&copy, "a leader", |status, _| status.leader.is_some())
             .await;
-    }
-    stop(copy).await;
-    for member in [&a, &b] {
-        world
-            .until(member, "the report to clear", |status, _| status.problems.is_empty())
-            .await;
-    }
-    for member in [a, b, c] {
-        stop(member).await;
-    }
+        let c = world.start("c", &[1], None).await;
+        for member in [&a, &b] {
+            world
+                .until(member, "a report", |status, _| {
+                    let both = |problem: &machine::Problem| {
+                        problem.kind == machine::ProblemKind::DuplicateNode
+                            && problem.message.contains(&c.peer)
+                            && problem.message.contains(&copy.peer)
+                    };
+                    status.problems.iter().any(both)
+                })
+                .await;
+        }
+        stop(copy).await;
+        for member in [&a, &b] {
+            world
+                .until(member, "the report to clear", |status, _| status.problems.is_empty())
+                .await;
+        }
+        for member in [a, b, c] {
+            stop(member).await;
+        }
+    });
 }

@@ -1,5 +1,6 @@
-//! Tests of complete nodes in one process, with real sockets and files. They cover members that join, leave, diverge,
-//! lag, and lose data.
+//! Tests of complete nodes in one process. They cover members that join, leave, diverge, lag, and lose data.
+//!
+//! The clock, the scheduler and the network are simulated. So is the disk, unless a test needs real files or fjall.
 
 mod collection;
 mod connections;
@@ -19,9 +20,10 @@ mod readiness;
 mod recovery;
 mod replay;
 mod safeguards;
+mod simulation;
 mod snapshots;
-#[path = "../support/state.rs"]
-mod state;
+mod streams;
+mod supervision;
 mod tasks;
 mod timers;
 mod world;

@@ -7,7 +7,7 @@ use machine::{Index, NodeId, Recover};
 use node::{ExitReason, PlannedLog, RecoveryError, StartError, Survivor};
 use store::log::{Identity, Log};
 
-use crate::state::open_state;
+use crate::simulation::simulate;
 use crate::world::{WAIT_TIMEOUT, World, stop};
 
 fn planned_log(survivor: &Survivor) -> PlannedLog {
@@ -18,90 +18,93 @@ fn planned_log(survivor: &Survivor) -> PlannedLog {
 }
 
 async fn collect(world: &World, name: &str) -> Survivor {
-    let reported = node::collect(&world.environment, open_state, &world.data(name)).await;
+    let reported = node::collect(&world.environment, world.backend(), &world.data(name)).await;
     reported.expect("the survivor's data can be read")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn recovery_from_two_of_five_excludes_lost_nodes() {
-    let world = World::new();
-    let [a, b, c] = world.three(3).await;
-    let d = world.start("d", &[1], Some(&a.peer)).await;
-    let e = world.start("e", &[1], Some(&a.peer)).await;
-    world.voters(&a, 5).await;
-    world.agree(&[&a, &b, &c, &d, &e]).await;
-    let dead: BTreeSet<NodeId> = [&c, &d, &e].map(|member| member.cluster.status().node).into();
-    let running = node::collect(&world.environment, open_state, &world.data("a")).await;
-    assert!(running.unwrap_err().to_string().contains("in use"));
-    // Node b misses a command that the others acknowledge.
-    stop(b).await;
-    // The status already lists five voters in the joint configuration, so b may lack the final one.
-    let completed = timeout(&world.environment, WAIT_TIMEOUT, async {
-        while collect(&world, "b").await.voters.len() > 1 {
-            let b = world.start("b", &[1], None).await;
-            world.agree(&[&a, &b]).await;
-            stop(b).await;
+#[test]
+fn recovery_from_two_of_five_excludes_lost_nodes() {
+    simulate(async {
+        let world = World::new();
+        let [a, b, c] = world.three(3).await;
+        let d = world.start("d", &[1], Some(&a.peer)).await;
+        let e = world.start("e", &[1], Some(&a.peer)).await;
+        world.voters(&a, 5).await;
+        world.settled(&[&a, &b, &c, &d, &e]).await;
+        let dead: BTreeSet<NodeId> = [&c, &d, &e].map(|member| member.cluster.status().node).into();
+        let running = node::collect(&world.environment, world.backend(), &world.data("a")).await;
+        assert!(running.unwrap_err().to_string().contains("in use"));
+        // Node b misses a command that the others acknowledge.
+        stop(b).await;
+        // The status already lists five voters in the joint configuration, so b may lack the final one.
+        let completed = timeout(&world.environment, WAIT_TIMEOUT, async {
+            while collect(&world, "b").await.voters.len() > 1 {
+                let b = world.start("b", &[1], None).await;
+                world.settled(&[&a, &b]).await;
+                stop(b).await;
+            }
+        });
+        completed.await.expect("the membership change completes");
+        assert_eq!(world.add(&[&a, &c, &d, &e], 4).await, "7");
+        world.settled(&[&a, &c, &d, &e]).await;
+        for member in [a, c, d, e] {
+            stop(member).await;
+        }
+        let (a, b) = (collect(&world, "a").await, collect(&world, "b").await);
+        assert!(
+            a.last > b.last && a.voters == b.voters && a.voters[0].len() == 5,
+            "{a:?} {b:?}"
+        );
+        let how = |survivor: &Survivor| Recover {
+            survivor: survivor.node,
+            dead: dead.clone(),
+            held: survivor.last.0,
+            committed: a.committed,
+            reason: "a fire".into(),
+        };
+        let recover = |name: &'static str, survivor: &Survivor| {
+            let (last, how) = (planned_log(survivor), how(survivor));
+            let (environment, data) = (world.environment.clone(), world.data(name));
+            let backend = world.backend();
+            async move { node::recover(&environment, backend, &data, last, how).await }
+        };
+        let error = recover("b", &a).await.unwrap_err();
+        assert!(matches!(error, RecoveryError::OtherNode(_)), "{error:?}");
+        let elsewhere = Survivor {
+            cluster: machine::ClusterId(7),
+            ..a.clone()
+        };
+        let error = recover("a", &elsewhere).await.unwrap_err();
+        assert!(
+            matches!(&error, RecoveryError::OtherCluster(text) if text.contains("0000000000000007")),
+            "{error:?}"
+        );
+        let at: Index = recover("a", &a).await.expect("it is the only voter").index;
+        let error = recover("a", &a).await.unwrap_err();
+        assert!(matches!(error, RecoveryError::StalePlan(_)), "{error:?}");
+        let a = world.start("a", &[1], None).await;
+        assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");
+        assert!(a.cluster.status().applied > at);
+        assert_eq!(a.cluster.catalog().epoch(), 2);
+        let b = world.start("b", &[1], None).await;
+        world.voters(&a, 2).await;
+        // A lost node returns, and learns that it was removed.
+        let c = world.start("c", &[1], None).await;
+        let ended = timeout(&world.environment, WAIT_TIMEOUT, c.node.ended()).await;
+        let ended = ended.expect("it ends");
+        assert!(
+            matches!(&ended, ExitReason::Removed(reason) if reason.contains("epoch 2")),
+            "{ended:?}"
+        );
+        c.node.shutdown().await;
+        let f = world.start("f", &[1], Some(&a.peer)).await;
+        world.voters(&a, 3).await;
+        assert_eq!(world.add(&[&a, &b, &f], 1).await, "9");
+        world.settled(&[&a, &b, &f]).await;
+        for member in [a, b, f] {
+            stop(member).await;
         }
     });
-    completed.await.expect("the membership change completes");
-    assert_eq!(world.add(&[&a, &c, &d, &e], 4).await, "7");
-    world.agree(&[&a, &c, &d, &e]).await;
-    for member in [a, c, d, e] {
-        stop(member).await;
-    }
-    let (a, b) = (collect(&world, "a").await, collect(&world, "b").await);
-    assert!(
-        a.last > b.last && a.voters == b.voters && a.voters[0].len() == 5,
-        "{a:?} {b:?}"
-    );
-    let how = |survivor: &Survivor| Recover {
-        survivor: survivor.node,
-        dead: dead.clone(),
-        held: survivor.last.0,
-        committed: a.committed,
-        reason: "a fire".into(),
-    };
-    let recover = |name: &'static str, survivor: &Survivor| {
-        let (last, how) = (planned_log(survivor), how(survivor));
-        let (environment, data) = (world.environment.clone(), world.data(name));
-        async move { node::recover(&environment, open_state, &data, last, how).await }
-    };
-    let error = recover("b", &a).await.unwrap_err();
-    assert!(matches!(error, RecoveryError::OtherNode(_)), "{error:?}");
-    let elsewhere = Survivor {
-        cluster: machine::ClusterId(7),
-        ..a.clone()
-    };
-    let error = recover("a", &elsewhere).await.unwrap_err();
-    assert!(
-        matches!(&error, RecoveryError::OtherCluster(text) if text.contains("0000000000000007")),
-        "{error:?}"
-    );
-    let at: Index = recover("a", &a).await.expect("it is the only voter").index;
-    let error = recover("a", &a).await.unwrap_err();
-    assert!(matches!(error, RecoveryError::StalePlan(_)), "{error:?}");
-    let a = world.start("a", &[1], None).await;
-    assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");
-    assert!(a.cluster.status().applied > at);
-    assert_eq!(a.cluster.catalog().epoch(), 2);
-    let b = world.start("b", &[1], None).await;
-    world.voters(&a, 2).await;
-    // A lost node returns, and learns that it was removed.
-    let c = world.start("c", &[1], None).await;
-    let ended = timeout(&world.environment, WAIT_TIMEOUT, c.node.ended()).await;
-    let ended = ended.expect("it ends");
-    assert!(
-        matches!(&ended, ExitReason::Removed(reason) if reason.contains("epoch 2")),
-        "{ended:?}"
-    );
-    c.node.shutdown().await;
-    let f = world.start("f", &[1], Some(&a.peer)).await;
-    world.voters(&a, 3).await;
-    assert_eq!(world.add(&[&a, &b, &f], 1).await, "9");
-    world.agree(&[&a, &b, &f]).await;
-    for member in [a, b, f] {
-        stop(member).await;
-    }
 }
 
 /// Removes the last record from a stopped node's log, as a torn write does.
@@ -115,37 +118,39 @@ async fn drop_last_record(world: &World, name: &str, survivor: &Survivor) {
     log.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn interrupted_recovery_must_be_repeated() {
-    let world = World::new();
-    let a = world.start("a", &[1], None).await;
-    let b = world.start("b", &[1], Some(&a.peer)).await;
-    world.voters(&a, 2).await;
-    let lost = b.cluster.status().node;
-    stop(b).await;
-    stop(a).await;
-    let (survivor, data) = (collect(&world, "a").await, world.data("a"));
-    let recover = || {
-        let how = Recover {
-            survivor: survivor.node,
-            dead: [lost].into(),
-            held: survivor.last.0,
-            committed: survivor.committed,
-            reason: "a fire".into(),
+#[test]
+fn interrupted_recovery_must_be_repeated() {
+    simulate(async {
+        let world = World::new();
+        let a = world.start("a", &[1], None).await;
+        let b = world.start("b", &[1], Some(&a.peer)).await;
+        world.voters(&a, 2).await;
+        let lost = b.cluster.status().node;
+        stop(b).await;
+        stop(a).await;
+        let (survivor, data) = (collect(&world, "a").await, world.data("a"));
+        let recover = || {
+            let how = Recover {
+                survivor: survivor.node,
+                dead: [lost].into(),
+                held: survivor.last.0,
+                committed: survivor.committed,
+                reason: "a fire".into(),
+            };
+            node::recover(&world.environment, world.backend(), &data, planned_log(&survivor), how)
         };
-        node::recover(&world.environment, open_state, &data, planned_log(&survivor), how)
-    };
-    let first = recover().await.unwrap();
-    drop_last_record(&world, "a", &survivor).await;
+        let first = recover().await.unwrap();
+        drop_last_record(&world, "a", &survivor).await;
 
-    let refused = world.try_start("a", &[1], None).await.err();
-    assert!(matches!(refused, Some(StartError::Store(_))), "{refused:?}");
-    assert_eq!(collect(&world, "a").await, survivor);
-    assert_eq!(recover().await.unwrap(), first);
-    let a = world.start("a", &[1], None).await;
-    world
-        .until(&a, "the new epoch", |_, catalog| catalog.epoch() == 2)
-        .await;
-    assert_eq!(a.cluster.catalog().voters, [survivor.node].into());
-    stop(a).await;
+        let refused = world.try_start("a", &[1], None).await.err();
+        assert!(matches!(refused, Some(StartError::Store(_))), "{refused:?}");
+        assert_eq!(collect(&world, "a").await, survivor);
+        assert_eq!(recover().await.unwrap(), first);
+        let a = world.start("a", &[1], None).await;
+        world
+            .until(&a, "the new epoch", |_, catalog| catalog.epoch() == 2)
+            .await;
+        assert_eq!(a.cluster.catalog().voters, [survivor.node].into());
+        stop(a).await;
+    });
 }

@@ -1,35 +1,31 @@
-//! Nodes whose background tasks are delayed or panic.
+//! Nodes whose background tasks are delayed.
 
 use std::future::poll_fn;
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use environment::{BoxFuture, Tasks, enter, timeout};
+use environment::{BoxFuture, Tasks};
 use machine::log::codec::Codec;
 use machine::{Body, Catalog, Consistency, Entry, Index, Request, Role, Status};
-use node::ExitReason;
 use node::limits::{APPEND_BYTES_MAX, DIRTY_CHECKPOINTS_MAX};
 
-use crate::world::{Member, WAIT_TIMEOUT, World, stop, total};
+use crate::simulation::simulate;
+use crate::world::{Member, World, stop, total};
 
 /// A task spawner that a test controls.
 struct Controlled {
-    real: Arc<dyn Tasks>,
+    inner: Arc<dyn Tasks>,
     /// Names of the tasks that start only when the test releases them.
     delayed_names: Mutex<Vec<&'static str>>,
     delayed: Mutex<Vec<(&'static str, BoxFuture<'static, ()>)>>,
-    /// Whether openraft's tasks panic at their next poll.
-    raft_panics: Arc<AtomicBool>,
 }
 
 impl Controlled {
     fn install(world: &mut World) -> Arc<Controlled> {
         let tasks = Arc::new(Controlled {
-            real: world.environment.tasks.clone(),
+            inner: world.environment.tasks.clone(),
             delayed_names: Mutex::default(),
             delayed: Mutex::default(),
-            raft_panics: Arc::default(),
         });
         world.environment.tasks = tasks.clone();
         tasks
@@ -56,47 +52,26 @@ impl Controlled {
             counter.fetch_add(1, Ordering::Relaxed);
             task.as_mut().poll(context)
         });
-        self.real.spawn_worker(name, Box::pin(counted));
+        self.inner.spawn_worker(name, Box::pin(counted));
         polls
     }
 }
 
 impl Tasks for Controlled {
-    fn spawn(&self, name: &'static str, mut task: BoxFuture<'static, ()>) {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         if self.is_delayed(name) {
             return self.delayed.lock().unwrap().push((name, task));
         }
-        let panics = self.raft_panics.clone();
-        let task = poll_fn(move |context| {
-            assert!(name != "raft" || !panics.load(Ordering::Relaxed), "an injected panic");
-            task.as_mut().poll(context)
-        });
-        self.real.spawn(name, Box::pin(task));
+        self.inner.spawn(name, task);
     }
 
     fn spawn_worker(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         if self.is_delayed(name) {
             self.delayed.lock().unwrap().push((name, task))
         } else {
-            self.real.spawn_worker(name, task)
+            self.inner.spawn_worker(name, task)
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn raft_panic_stops_the_node() {
-    let mut world = World::new();
-    let tasks = Controlled::install(&mut world);
-    // openraft spawns its core in the entered environment.
-    let mut start = pin!(world.start("a", &[1], None));
-    let a = poll_fn(|context| enter(&world.environment, || start.as_mut().poll(context))).await;
-    world.voters(&a, 1).await;
-    tasks.raft_panics.store(true, Ordering::Relaxed);
-    // The request wakes the core.
-    let _ = timeout(&world.environment, WAIT_TIMEOUT, a.cluster.read_index()).await;
-    let ending = timeout(&world.environment, WAIT_TIMEOUT, a.node.ended()).await;
-    assert!(matches!(ending, Ok(ExitReason::Stop(_))), "{ending:?}");
-    stop(a).await;
 }
 
 /// Returns whether the log contains a matching entry after index `after`.
@@ -124,6 +99,7 @@ async fn assert_waits_for_replay(task: &'static str, is_its_entry: fn(&Body) -> 
     world.until(&a, "the genesis entry", has_started).await;
     world.plan(&[&a], 1).await;
     let before = a.cluster.status().applied;
+    tasks.delay(&[]);
     stop(a).await;
     world.change_address("a");
 
@@ -143,91 +119,99 @@ async fn assert_waits_for_replay(task: &'static str, is_its_entry: fn(&Body) -> 
     assert!(!proposed_early, "{task} proposed an entry during replay");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replaying_leader_does_not_register() {
-    assert_waits_for_replay("announce", |body| matches!(body, Body::RegisterNode(_))).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn replaying_leader_does_not_report_modules() {
-    assert_waits_for_replay("modules", |body| matches!(body, Body::NodeReady(_))).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_checkpoint_bounds_the_dirty_rows() {
-    let mut world = World::new();
-    let tasks = Controlled::install(&mut world);
-    let a = world.start("a", &[1], None).await;
-    let change = world.plan(&[&a], 1).await;
-    world.switched(&a, change).await;
-
-    // The learner has no caches, and a single row is more than it may hold while a checkpoint is in progress.
-    world.configure = Box::new(|config| {
-        config.learner = true;
-        (config.log.cache_bytes, config.state.cache_bytes) = (0, 0);
-        config.buffers.apply_queue_bytes = 0;
-        config.buffers.checkpoint_bytes = 96 / DIRTY_CHECKPOINTS_MAX;
+#[test]
+fn replaying_leader_does_not_register() {
+    simulate(async {
+        assert_waits_for_replay("announce", |body| matches!(body, Body::RegisterNode(_))).await;
     });
-    let b = world.start("b", &[1], Some(&a.peer)).await;
-    world.agree(&[&a, &b]).await;
-    tasks.delay(&["checkpoint"]);
-    let stored = async || {
-        let last = a.cluster.status().applied;
-        world.until(&b, "the entry", |status, _| status.committed >= last).await;
-        last
-    };
-    while tasks.delayed.lock().unwrap().is_empty() {
-        world.add(&[&a], 0).await;
-        stored().await;
-    }
-    // Only one batch of entries can be applied after the checkpoint has begun.
-    let first = stored().await;
-    for _ in 0..200 {
-        world.add(&[&a], 1).await;
-    }
-    let last = stored().await;
-    assert!(b.cluster.status().applied.0 < first.0.midpoint(last.0));
-
-    tasks.delayed_names.lock().unwrap().clear();
-    while !tasks.delayed.lock().unwrap().is_empty() {
-        tasks.release("checkpoint");
-    }
-    world.agree(&[&a, &b]).await;
-    assert_eq!(total(&b, Consistency::Stale).await.1, "200");
-    stop(b).await;
-    stop(a).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn backlog_larger_than_one_read_is_applied() {
-    let mut world = World::new();
-    let tasks = Controlled::install(&mut world);
-    let a = world.start("a", &[1], None).await;
-    let change = world.plan(&[&a], 1).await;
-    world.switched(&a, change).await;
-    let commands = 2 * APPEND_BYTES_MAX / (512 << 10) + 1;
-    for _ in 0..commands {
-        let request = Request {
-            caller: None,
-            idempotency_key: None,
-            application: "adder".into(),
-            command: "add".into(),
-            version: 1,
-            payload: format!("1{}", " ".repeat(512 << 10)).into(),
-        };
-        a.cluster.submit(request).await.unwrap();
-    }
+#[test]
+fn replaying_leader_does_not_report_modules() {
+    simulate(async {
+        assert_waits_for_replay("modules", |body| matches!(body, Body::NodeReady(_))).await;
+    });
+}
 
-    world.configure = Box::new(|config| (config.learner, config.buffers.apply_queue_bytes) = (true, 0));
-    tasks.delay(&["applier"]);
-    let b = world.start("b", &[1], Some(&a.peer)).await;
-    let last = a.cluster.status().applied;
-    world
-        .until(&b, "the backlog", |status, _| status.committed >= last)
-        .await;
-    tasks.release("applier");
-    world.agree(&[&a, &b]).await;
-    assert_eq!(total(&b, Consistency::Stale).await.1, commands.to_string());
-    stop(b).await;
-    stop(a).await;
+#[test]
+fn slow_checkpoint_bounds_the_dirty_rows() {
+    simulate(async {
+        let mut world = World::new();
+        let tasks = Controlled::install(&mut world);
+        let a = world.start("a", &[1], None).await;
+        let change = world.plan(&[&a], 1).await;
+        world.switched(&a, change).await;
+
+        // The learner has no caches, and a single row is more than it may hold while a checkpoint is in progress.
+        world.configure = Box::new(|config| {
+            config.learner = true;
+            (config.log.cache_bytes, config.state.cache_bytes) = (0, 0);
+            config.buffers.apply_queue_bytes = 0;
+            config.buffers.checkpoint_bytes = 96 / DIRTY_CHECKPOINTS_MAX;
+        });
+        let b = world.start("b", &[1], Some(&a.peer)).await;
+        world.settled(&[&a, &b]).await;
+        tasks.delay(&["checkpoint"]);
+        let stored = async || {
+            let last = a.cluster.status().applied;
+            world.until(&b, "the entry", |status, _| status.committed >= last).await;
+            last
+        };
+        while tasks.delayed.lock().unwrap().is_empty() {
+            world.add(&[&a], 0).await;
+            stored().await;
+        }
+        // Only one batch of entries can be applied after the checkpoint has begun.
+        let first = stored().await;
+        for _ in 0..200 {
+            world.add(&[&a], 1).await;
+        }
+        let last = stored().await;
+        assert!(b.cluster.status().applied.0 < first.0.midpoint(last.0));
+
+        tasks.delayed_names.lock().unwrap().clear();
+        while !tasks.delayed.lock().unwrap().is_empty() {
+            tasks.release("checkpoint");
+        }
+        world.settled(&[&a, &b]).await;
+        assert_eq!(total(&b, Consistency::Stale).await.1, "200");
+        stop(b).await;
+        stop(a).await;
+    });
+}
+
+#[test]
+fn backlog_larger_than_one_read_is_applied() {
+    simulate(async {
+        let mut world = World::new();
+        let tasks = Controlled::install(&mut world);
+        let a = world.start("a", &[1], None).await;
+        let change = world.plan(&[&a], 1).await;
+        world.switched(&a, change).await;
+        let commands = 2 * APPEND_BYTES_MAX / (512 << 10) + 1;
+        for _ in 0..commands {
+            let request = Request {
+                caller: None,
+                idempotency_key: None,
+                application: "adder".into(),
+                command: "add".into(),
+                version: 1,
+                payload: format!("1{}", " ".repeat(512 << 10)).into(),
+            };
+            a.cluster.submit(request).await.unwrap();
+        }
+
+        world.configure = Box::new(|config| (config.learner, config.buffers.apply_queue_bytes) = (true, 0));
+        tasks.delay(&["applier"]);
+        let b = world.start("b", &[1], Some(&a.peer)).await;
+        let last = a.cluster.status().applied;
+        world
+            .until(&b, "the backlog", |status, _| status.committed >= last)
+            .await;
+        tasks.release("applier");
+        world.settled(&[&a, &b]).await;
+        assert_eq!(total(&b, Consistency::Stale).await.1, commands.to_string());
+        stop(b).await;
+        stop(a).await;
+    });
 }

@@ -1,13 +1,15 @@
 //! The test harness: a cluster of nodes in one process, with helpers to drive it.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use environment::{Clock, Environment, Instant, real, timeout};
+use environment::{Clock, Environment, Instant, Listener, Stream, real, timeout, with_current};
 use futures::future::BoxFuture;
 use host::{NativeApplication, Registry};
 use machine::manifest::{CommandSpec, TableSpec};
@@ -17,10 +19,12 @@ use machine::{
 };
 use node::{Config, ExitReason, MaintenanceOptions, Node, StartError};
 use sdk::{Application, Command, Context, Migration, Refusal, Reply};
+use sim_world::JournalBackend;
 use store::log::LogOptions;
+use store::state::{self, Backend, FjallBackend, FjallOptions};
 use tempfile::TempDir;
 
-use crate::state::open_state;
+use crate::simulation::HOST;
 
 /// An application that adds to a total. Version 2 adds twice the amount.
 pub struct Adder(pub u64);
@@ -87,43 +91,100 @@ pub struct Member {
 /// The environment and data directories of one test's nodes.
 pub struct World {
     pub environment: Environment,
-    pub directory: TempDir,
+    /// `None` if the disk is simulated.
+    directory: Option<TempDir>,
     pub maintenance: MaintenanceOptions,
     pub log: LogOptions,
     /// Adjusts the configuration of each node that starts.
     pub configure: Box<dyn Fn(&mut Config) + Send + Sync>,
     /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
+    next_port: AtomicU16,
+    /// The port of the only node in real time. It stays open across restarts, so that no other test can take it.
+    real_port: Option<SharedListener>,
+}
+
+#[derive(Clone)]
+struct SharedListener(Arc<dyn Listener>);
+
+impl Listener for SharedListener {
+    fn local_addr(&self) -> SocketAddr {
+        self.0.local_addr()
+    }
+
+    fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+        self.0.accept()
+    }
 }
 
 /// A placeholder for the join address that stands for the node's own address.
 pub const ITSELF: &str = "itself";
 
-/// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
+/// The timeout for all waits. A passing test never reaches it.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of restarts after which a node is assumed never to catch up.
 const RESTARTS_MAX: usize = 20;
 
 impl World {
+    /// Creates a world in the environment of [`crate::simulation::simulate`].
     pub fn new() -> World {
         // The output is shown when a test fails. Another test in this process may already have installed the
         // subscriber.
         let log = tracing_subscriber::fmt().with_env_filter("info,openraft=error");
         log.with_test_writer().try_init().ok();
         World {
-            environment: real::environment(),
-            directory: tempfile::tempdir().expect("a directory"),
+            environment: with_current(Clone::clone),
+            directory: None,
             maintenance: MaintenanceOptions::default(),
-            log: LogOptions::default(),
+            log: LogOptions {
+                segment_bytes: 1 << 20,
+                ..LogOptions::default()
+            },
             configure: Box::new(|_| ()),
             addresses: Mutex::default(),
+            next_port: AtomicU16::new(7000),
+            real_port: None,
         }
+    }
+
+    /// Stores the data in real files, and the state in fjall. Time stays simulated.
+    pub fn on_disk(mut self) -> World {
+        self.directory = Some(tempfile::tempdir().expect("a directory"));
+        self.environment.disk = Arc::new(real::RealDisk);
+        self
+    }
+
+    /// Creates a world for one node with real threads, time, sockets and files.
+    pub async fn real() -> World {
+        let environment = real::environment();
+        let listener = environment.network.bind("127.0.0.1:0").await.expect("a port");
+        World {
+            environment,
+            real_port: Some(SharedListener(listener.into())),
+            ..World::new().on_disk()
+        }
+    }
+
+    /// Returns the function that opens a node's state in a directory.
+    pub fn backend(&self) -> impl Fn(&Path) -> Result<Arc<dyn Backend>, state::Error> + Send + Sync + use<> {
+        let simulated = self.directory.is_none().then(|| self.environment.disk.clone());
+        move |directory: &Path| match &simulated {
+            Some(disk) => Ok(Arc::new(JournalBackend::open(disk, directory)?) as Arc<dyn Backend>),
+            None => Ok(Arc::new(FjallBackend::open(directory, FjallOptions::default())?) as Arc<dyn Backend>),
+        }
+    }
+
+    pub fn exists(&self, path: &Path) -> bool {
+        self.environment.disk.exists(path).expect("the disk works")
     }
 
     /// Returns the data directory of the named node.
     pub fn data(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
+        self.directory
+            .as_ref()
+            .map_or(Path::new("/data"), TempDir::path)
+            .join(name)
     }
 
     pub async fn start(&self, name: &str, versions: &[u32], join: Option<&str>) -> Member {
@@ -170,17 +231,21 @@ impl World {
         self.try_start_over(name, registry(&[1]), None, times).await
     }
 
-    /// Binds `address`, retrying because the previous node may not have released the port yet.
-    async fn listen(&self, address: &str) -> Box<dyn environment::Listener> {
-        let bound = timeout(&self.environment, WAIT_TIMEOUT, async {
-            loop {
-                if let Ok(listener) = self.environment.network.bind(address).await {
-                    return listener;
-                }
-                self.environment.sleep(Duration::from_millis(10)).await;
-            }
-        });
-        bound.await.expect("a port")
+    /// Binds the node's previous address, as a real node would. If all nodes are parked, they cannot learn of a new one.
+    async fn listen(&self, name: &str) -> Box<dyn Listener> {
+        if let Some(port) = &self.real_port {
+            return Box::new(port.clone());
+        }
+        let unused = || HOST.address(self.next_port.fetch_add(1, Ordering::Relaxed)).to_string();
+        let address = self
+            .addresses
+            .lock()
+            .unwrap()
+            .entry(name.to_owned())
+            .or_insert_with(unused)
+            .clone();
+        let bound = self.environment.network.bind(&address).await;
+        bound.expect("a stopped node has closed its port")
     }
 
     /// Makes the named node use a new address at its next start.
@@ -195,12 +260,8 @@ impl World {
         join: Option<&str>,
         damaged: u32,
     ) -> Result<Member, StartError> {
-        // Reuse the previous address, as a real node would. If all nodes are parked, they cannot learn of a new
-        // address.
-        let before = self.addresses.lock().unwrap().get(name).cloned();
-        let listener = self.listen(before.as_deref().unwrap_or("127.0.0.1:0")).await;
+        let listener = self.listen(name).await;
         let peer = listener.local_addr().to_string();
-        self.addresses.lock().unwrap().insert(name.to_owned(), peer.clone());
         let mut config = Config {
             name: name.to_owned(),
             data: self.data(name),
@@ -212,7 +273,7 @@ impl World {
             founding_check: None,
             report_wait: None,
             zone: String::new(),
-            named: join.is_some() && !self.data(name).exists(),
+            named: join.is_some() && !self.exists(&self.data(name)),
             // Few tests need a learner, so the name selects it.
             learner: name.starts_with("learner"),
             registry,
@@ -230,13 +291,14 @@ impl World {
         };
         (self.configure)(&mut config);
         let damaged = AtomicU32::new(damaged);
+        let open_state = self.backend();
         let backend = move |directory: &Path| {
             let fewer = |left: u32| left.checked_sub(1);
             if damaged
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer)
                 .is_ok()
             {
-                return Err(store::state::Error::Damaged {
+                return Err(state::Error::Damaged {
                     directory: directory.to_owned(),
                     detail: "a test".to_owned(),
                 });
@@ -259,7 +321,6 @@ impl World {
             ExitReason::Stop(reason) | ExitReason::Removed(reason) => panic!("{name} stopped: {reason}"),
         };
         member.node.shutdown().await;
-        drop(member.cluster);
         (self.start(name, &[1], None).await, reason)
     }
 
@@ -271,7 +332,7 @@ impl World {
                 let mut all = others.to_vec();
                 all.push(&member);
                 let agreed = async {
-                    self.agree(&all).await;
+                    self.settled(&all).await;
                     self.acknowledged(&member, &all).await;
                 };
                 let ended = member.node.ended();
@@ -288,7 +349,6 @@ impl World {
                 return member;
             }
             member.node.shutdown().await;
-            drop(member.cluster);
             member = self.start(name, &[1], None).await;
         }
         panic!("{name} did not catch up within {RESTARTS_MAX} restarts")
@@ -312,6 +372,7 @@ impl World {
         self.voters(&a, 3).await;
         let change = self.plan(&[&a, &b, &c], 1).await;
         self.switched(&a, change).await;
+        self.settled(&[&a, &b, &c]).await;
         [a, b, c]
     }
 
@@ -321,19 +382,29 @@ impl World {
         for _ in 0..adds {
             self.add(&[&a, &b, &c], 1).await;
         }
-        self.agree(&[&a, &b, &c]).await;
+        self.settled(&[&a, &b, &c]).await;
         [a, b, c]
     }
 
-    pub async fn until(&self, member: &Member, what: &str, met: impl Fn(&Status, &Catalog) -> bool) {
+    /// Polls `met`, and returns whether it held before the timeout.
+    async fn poll(&self, met: impl Fn() -> bool) -> bool {
         let waited = timeout(&self.environment, WAIT_TIMEOUT, async {
-            while !met(&member.cluster.status(), &member.cluster.catalog()) {
+            while !met() {
                 self.environment.sleep(Duration::from_millis(10)).await;
             }
         });
-        if waited.await.is_err() {
-            panic!("timed out waiting for {what}: {:#?}", member.cluster.status());
-        }
+        waited.await.is_ok()
+    }
+
+    pub async fn wait_for(&self, what: &str, met: impl Fn() -> bool) {
+        assert!(self.poll(met).await, "timed out waiting for {what}");
+    }
+
+    pub async fn until(&self, member: &Member, what: &str, met: impl Fn(&Status, &Catalog) -> bool) {
+        let is_met = self
+            .poll(|| met(&member.cluster.status(), &member.cluster.catalog()))
+            .await;
+        assert!(is_met, "timed out waiting for {what}: {:#?}", member.cluster.status());
     }
 
     pub async fn voters(&self, member: &Member, count: usize) {
@@ -344,13 +415,17 @@ impl World {
         .await;
     }
 
-    /// Proposes an entry on whichever member is the leader.
-    pub async fn propose(&self, members: &[&Member], body: Body) -> Decision {
-        let proposed = timeout(&self.environment, WAIT_TIMEOUT, async {
+    /// Runs `attempt` on whichever member is the leader.
+    pub async fn at_leader<T>(
+        &self,
+        members: &[&Member],
+        attempt: impl AsyncFn(&Member) -> Result<T, SubmitError>,
+    ) -> T {
+        let responded = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 for member in members {
-                    match member.cluster.propose(body.clone()).await {
-                        Ok(decision) => return decision,
+                    match attempt(member).await {
+                        Ok(response) => return response,
                         Err(SubmitError::NotLeader { .. }) => {}
                         Err(error) => panic!("{error}"),
                     }
@@ -358,7 +433,12 @@ impl World {
                 self.environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        proposed.await.expect("a leader accepts the proposal")
+        responded.await.expect("a leader accepts the request")
+    }
+
+    pub async fn propose(&self, members: &[&Member], body: Body) -> Decision {
+        self.at_leader(members, async |member| member.cluster.propose(body.clone()).await)
+            .await
     }
 
     pub async fn plan(&self, members: &[&Member], version: u32) -> ChangeId {
@@ -390,46 +470,39 @@ impl World {
             version: 1,
             payload: add.to_string().into(),
         };
-        let added = timeout(&self.environment, WAIT_TIMEOUT, async {
-            loop {
-                for member in members {
-                    match member.cluster.submit(request.clone()).await {
-                        Ok(reply) => return reply.outcome,
-                        Err(SubmitError::NotLeader { .. }) => {}
-                        Err(error) => panic!("{error}"),
-                    }
-                }
-                self.environment.sleep(Duration::from_millis(20)).await;
-            }
-        });
-        match added.await.expect("a leader accepts the command") {
+        let reply = self.at_leader(members, async |member| member.cluster.submit(request.clone()).await);
+        match reply.await.outcome {
             Outcome::Applied(reply) => String::from_utf8_lossy(&reply).into_owned(),
             other => format!("{other:?}"),
         }
     }
 
-    /// Waits until all members have applied the same index, and asserts that their digests are equal.
-    pub async fn agree(&self, members: &[&Member]) {
-        let goal = members
+    /// Waits until all members are at the highest level, have applied their Raft membership, and have applied the same
+    /// index, which includes everything that was committed before the call. Asserts that their digests are equal.
+    pub async fn settled(&self, members: &[&Member]) {
+        let statuses = || Vec::from_iter(members.iter().map(|member| member.cluster.status()));
+        let goal = statuses()
             .iter()
-            .map(|member| member.cluster.status().committed)
+            .map(|status| status.committed)
             .max()
             .unwrap_or_default();
-        let agreed = timeout(&self.environment, WAIT_TIMEOUT, async {
-            loop {
-                let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
-                let applied = seen[0].applied;
-                if applied >= goal && seen.iter().all(|status| status.applied == applied) {
-                    assert!(seen.iter().all(|status| status.digest == seen[0].digest), "{seen:#?}");
-                    return;
-                }
-                self.environment.sleep(Duration::from_millis(10)).await;
-            }
-        });
-        if agreed.await.is_err() {
-            let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
-            panic!("the members did not reach the same index: {seen:#?}");
-        }
+        let is_settled = |member: &&Member| {
+            let status = member.cluster.status();
+            let voters = status.members.iter().filter(|member| member.voter);
+            status.level == machine::LEVEL_MAX
+                && member
+                    .cluster
+                    .catalog()
+                    .voters
+                    .iter()
+                    .eq(voters.map(|voter| &voter.node))
+                && status.applied >= goal
+                && status.applied == members[0].cluster.status().applied
+        };
+        let has_settled = self.poll(|| members.iter().all(is_settled)).await;
+        let seen = statuses();
+        assert!(has_settled, "the members did not settle: {seen:#?}");
+        assert!(seen.iter().all(|status| status.digest == seen[0].digest), "{seen:#?}");
     }
 }
 
@@ -471,5 +544,4 @@ pub async fn total(member: &Member, consistency: Consistency) -> (Index, String)
 
 pub async fn stop(member: Member) {
     member.node.shutdown().await;
-    drop(member.cluster);
 }
