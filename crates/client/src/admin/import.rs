@@ -3,10 +3,10 @@
 use super::Admin;
 use crate::Error;
 use crate::http::{escape, query_string};
-use crate::wire::{ExportParameters, ExportedRows, ExtendedMigrationRows, MigrationRowsTaken};
+use crate::wire::{ExportParameters, ExportedRows, ImportBatch, MigrationRows, MigrationRowsTaken};
 
 impl Admin {
-    /// Returns a page of rows in the form that [`Admin::send_extended_rows`] accepts.
+    /// Returns a page of rows in the form that [`Admin::import_rows`] accepts.
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send). Release 0.2.0 responds with `not_found`.
@@ -25,11 +25,32 @@ impl Admin {
         self.http.get_json(&path).await
     }
 
-    /// Like [`Admin::send_rows`], for rows that may be binary, or have a shape or an expiry time.
+    /// Sends the next rows of an import, which is a migration without a source cluster.
     ///
     /// # Errors
-    /// See [`Http::send`](crate::Http::send). Release 0.2.0 rejects a batch that has such a row with `malformed`.
-    pub async fn send_extended_rows(&self, id: u64, rows: &ExtendedMigrationRows) -> Result<MigrationRowsTaken, Error> {
+    /// See [`Http::send`](crate::Http::send). Release 0.2.0 responds with `malformed` if a row has an
+    /// [extension](crate::wire::ImportRow::extension).
+    pub async fn import_rows(&self, id: u64, rows: &ImportBatch) -> Result<MigrationRowsTaken, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}/rows"), rows).await
+    }
+}
+
+/// The calls of earlier releases.
+impl Admin {
+    /// Sends rows like [`Admin::import_rows`], in the type of release 0.2.0.
+    ///
+    /// # Errors
+    /// See [`Admin::import_rows`].
+    pub async fn send_rows(&self, id: u64, rows: &MigrationRows) -> Result<MigrationRowsTaken, Error> {
+        // An `ImportRow` would encode a document with control characters in base64, which release 0.2.0 rejects.
+        self.http.post_json(&format!("/v1/migrations/{id}/rows"), rows).await
+    }
+
+    /// Calls [`Admin::import_rows`].
+    ///
+    /// # Errors
+    /// See [`Admin::import_rows`].
+    pub async fn send_extended_rows(&self, id: u64, rows: &ImportBatch) -> Result<MigrationRowsTaken, Error> {
+        self.import_rows(id, rows).await
     }
 }

@@ -7,34 +7,44 @@ use super::Admin;
 use crate::Error;
 use crate::http::{HttpRequest, escape, query_string};
 use crate::wire::{
-    Code, ExtendedMigrationRequest, HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled,
-    MigrationDetails, MigrationList, MigrationRequest, MigrationRows, MigrationRowsTaken, MigrationStep, Planned,
+    Code, HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled, MigrationDetails, MigrationEngine,
+    MigrationList, MigrationPlan, MigrationRequest, MigrationStatus, MigrationStatusList, MigrationStep, Planned,
     Problem, RangeDigest, RangeParameters, ReopenRequest, ResynchronizeRequest, StepTaken, TakeoverList,
     TakeoverRequest,
 };
 
 impl Admin {
-    /// Lists the retained migrations, ordered by id.
+    /// Lists the retained migrations, ordered by id. An entry without an `engine` comes from an older node, and is
+    /// incomplete: [`Admin::migration_status`] returns the rest.
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn migrations(&self) -> Result<MigrationList, Error> {
-        self.http.get_json("/v1/migrations").await
+    pub async fn list_migrations(&self) -> Result<MigrationStatusList, Error> {
+        let mut list: MigrationStatusList = self.http.get_json("/v1/migrations").await?;
+        // Releases before 0.4.0 report the index only for the whole list.
+        for migration in &mut list.migrations {
+            migration.index = list.index;
+        }
+        Ok(list)
     }
 
     /// Returns a migration with its options, counts and verdict.
     ///
     /// # Errors
     /// Returns [`Code::UnknownChange`] if there is no such migration. See also [`Http::send`].
-    pub async fn migration(&self, id: u64) -> Result<MigrationDetails, Error> {
+    pub async fn migration_status(&self, id: u64) -> Result<MigrationStatus, Error> {
         match self.http.get_json(&format!("/v1/migrations/{id}")).await {
             // Release 0.2.0 only lists its migrations, all of which use the feed engine.
             Err(error) if error.code() == Code::MethodNotAllowed => {}
             result => return result,
         }
-        let MigrationList { index, migrations } = self.migrations().await?;
-        let found = migrations.into_iter().find(|record| record.id == id);
-        found.map(|record| MigrationDetails::new(index, record)).ok_or_else(|| {
+        let migrations = self.list_migrations().await?.migrations;
+        let found = migrations.into_iter().find(|status| status.id == id);
+        let with_engine = |status: MigrationStatus| MigrationStatus {
+            engine: status.engine.or(Some(MigrationEngine::Feed)),
+            ..status
+        };
+        found.map(with_engine).ok_or_else(|| {
             let problem = Problem::new(Code::UnknownChange, format!("there is no migration {id}"));
             Error::Problem(Box::new(problem))
         })
@@ -44,15 +54,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn plan_migration(&self, parameters: &MigrationRequest) -> Result<Planned, Error> {
-        self.http.post_json("/v1/migrations", parameters).await
-    }
-
-    /// Plans a migration like [`Admin::plan_migration`], with the options that release 0.3.0 added.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn plan_extended_migration(&self, parameters: &ExtendedMigrationRequest) -> Result<Planned, Error> {
+    pub async fn start_migration(&self, parameters: &MigrationPlan) -> Result<Planned, Error> {
         self.http.post_json("/v1/migrations", parameters).await
     }
 
@@ -75,14 +77,6 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn control_migration(&self, id: u64, parameters: &MigrationStep) -> Result<MigrationControlled, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}"), parameters).await
-    }
-
-    /// Sends the next rows of an import, which is a migration without a source cluster.
-    ///
-    /// # Errors
-    /// See [`Http::send`](crate::Http::send).
-    pub async fn send_rows(&self, id: u64, rows: &MigrationRows) -> Result<MigrationRowsTaken, Error> {
-        self.http.post_json(&format!("/v1/migrations/{id}/rows"), rows).await
     }
 
     /// Returns the digest of the rows in a key range.
@@ -162,5 +156,40 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn force_takeover(&self, id: u64) -> Result<StepTaken, Error> {
         self.http.post_json(&format!("/v1/takeovers/{id}/force"), &()).await
+    }
+}
+
+/// The calls of earlier releases.
+impl Admin {
+    /// Calls [`Admin::list_migrations`], and returns the type of release 0.2.0.
+    ///
+    /// # Errors
+    /// See [`Admin::list_migrations`].
+    pub async fn migrations(&self) -> Result<MigrationList, Error> {
+        self.list_migrations().await.map(Into::into)
+    }
+
+    /// Calls [`Admin::migration_status`], and returns the type of release 0.3.0.
+    ///
+    /// # Errors
+    /// See [`Admin::migration_status`].
+    pub async fn migration(&self, id: u64) -> Result<MigrationDetails, Error> {
+        self.migration_status(id).await.map(Into::into)
+    }
+
+    /// Calls [`Admin::start_migration`] with the type of release 0.2.0.
+    ///
+    /// # Errors
+    /// See [`Admin::start_migration`].
+    pub async fn plan_migration(&self, parameters: &MigrationRequest) -> Result<Planned, Error> {
+        self.start_migration(&parameters.clone().into()).await
+    }
+
+    /// Calls [`Admin::start_migration`].
+    ///
+    /// # Errors
+    /// See [`Admin::start_migration`].
+    pub async fn plan_extended_migration(&self, parameters: &MigrationPlan) -> Result<Planned, Error> {
+        self.start_migration(parameters).await
     }
 }

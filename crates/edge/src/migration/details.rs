@@ -1,7 +1,7 @@
 //! The API's view of a migration.
 
 use client::wire::{
-    MigrationDetails, MigrationEngine, MigrationOptions, MigrationRecord, MigrationSourceCounts, MigrationStreamRecord,
+    MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationStatus, MigrationStreamRecord,
     MigrationTableRecord, MigrationTargetCounts, MigrationVerdict, MigrationVerdictState, to_base64,
 };
 use machine::log::codec::Codec;
@@ -11,31 +11,33 @@ use machine::{Catalog, Change, ChangeId, Index, Migration, MigrationTable, Subje
 use super::service::mapping;
 use crate::apps::changes;
 
-/// Returns the details of a migration, or `None` if the catalog has no migration with this id.
-pub(crate) fn of(index: Index, catalog: &Catalog, id: ChangeId) -> Option<MigrationDetails> {
+/// Returns the status of a migration, or `None` if the catalog has no migration with this id.
+pub(crate) fn of(index: Index, catalog: &Catalog, id: ChangeId) -> Option<MigrationStatus> {
     let change = catalog.changes.get(&id)?;
     let Subject::Migration(migration) = &change.subject else {
         return None;
     };
     let plan = &migration.plan;
-    let mut details = MigrationDetails::new(index.0, record(id, change, migration));
-    details.reverse_since = plan.since.map(|since| since.0);
+    let mut status = record(id, change, migration);
+    status.index = index.0;
+    status.engine = Some(MigrationEngine::Feed);
+    status.reverse_since = plan.since.map(|since| since.0);
     if plan.is_for_topics() {
-        details.engine = MigrationEngine::Topics;
+        status.engine = Some(MigrationEngine::Topics);
     }
     if let Some(replication) = catalog.replications.get(&id) {
-        details.engine = MigrationEngine::Journal;
-        details.verdict = Some(verdict(&replication.verdict));
-        details.options = Some(options(&replication.options));
-        details.mapping = mapping::describe(&plan.tables, &replication.mapping);
-        details.mapping_base64 = Some(to_base64(&replication.mapping.to_bytes()));
+        status.engine = Some(MigrationEngine::Journal);
+        status.verdict = Some(verdict(&replication.verdict));
+        status.options = Some(options(&replication.options));
+        status.mapping = mapping::describe(&plan.tables, &replication.mapping);
+        status.mapping_base64 = Some(to_base64(&replication.mapping.to_bytes()));
         let sources = plan.tables.iter().zip(&replication.sources);
-        details.sources = sources.map(|(table, state)| source_counts(table, state)).collect();
+        status.sources = sources.map(|(table, state)| source_counts(table, state)).collect();
         let targets = replication.targets.iter();
-        details.targets = targets.map(|(table, state)| target_counts(table, state)).collect();
-        details.resynchronizations = replication.resynchronizations;
+        status.targets = targets.map(|(table, state)| target_counts(table, state)).collect();
+        status.resynchronizations = replication.resynchronizations;
     }
-    Some(details)
+    Some(status)
 }
 
 fn verdict(verdict: &ReplicationVerdict) -> MigrationVerdict {
@@ -81,31 +83,29 @@ fn target_counts(table: &str, state: &TargetState) -> MigrationTargetCounts {
     counts
 }
 
-pub(super) fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationRecord {
+/// Returns a status with the fields that all engines have.
+fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationStatus {
     let plan = &migration.plan;
     let tables = plan.tables.iter().zip(&migration.tables);
     let streams = plan.streams.iter().zip(&migration.streams);
     let last = change.history.last().filter(|_| change.stage.is_final());
-    MigrationRecord {
-        id: id.0,
-        stage: changes::show_stage(change.stage),
-        application: plan.application.clone(),
-        from: plan.from.clone(),
-        cluster: plan.cluster.name(),
-        follow: plan.follow,
-        whole: plan.whole,
-        paused: migration.paused,
-        rows_per_second: plan.rate,
-        trouble: Some(migration.source_error.clone()).filter(|error| !error.is_empty()),
-        tables: tables.map(|(spec, progress)| table_record(spec, progress)).collect(),
-        streams: streams
-            .map(|(name, progress)| MigrationStreamRecord {
-                name: name.clone(),
-                taken: progress.imported,
-            })
-            .collect(),
-        ended: last.map(|event| event.index.0),
-    }
+    let mut status = MigrationStatus::new(id.0, changes::show_stage(change.stage), &plan.application);
+    status.from.clone_from(&plan.from);
+    status.cluster = plan.cluster.name();
+    status.follow = plan.follow;
+    status.whole = plan.whole;
+    status.paused = migration.paused;
+    status.rows_per_second = plan.rate;
+    status.trouble = Some(migration.source_error.clone()).filter(|error| !error.is_empty());
+    status.tables = tables.map(|(spec, progress)| table_record(spec, progress)).collect();
+    status.streams = streams
+        .map(|(name, progress)| MigrationStreamRecord {
+            name: name.clone(),
+            taken: progress.imported,
+        })
+        .collect();
+    status.ended = last.map(|event| event.index.0);
+    status
 }
 
 fn table_record(spec: &MigrationTable, progress: &TableProgress) -> MigrationTableRecord {

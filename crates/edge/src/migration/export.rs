@@ -2,7 +2,7 @@
 
 use axum::Json;
 use bytes::Bytes;
-use client::wire::{Code, ExportParameters, ExportedRows, ExtendedMigrationRow};
+use client::wire::{Code, ExportParameters, ExportedRows, ImportRow};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{Catalog, Consistency};
 
@@ -57,7 +57,7 @@ pub(crate) async fn rows(
     let mut exported = ExportedRows::default();
     (exported.index, exported.next) = (page.index.0, page.next_cursor());
     for (key, document) in page.pairs {
-        let mut row = ExtendedMigrationRow::new(key, Some(document));
+        let mut row = ImportRow::new(key, Some(document));
         row.shape = shape_in(&catalog);
         if can_expire {
             row.expires_at_ms = expires_at(&api, &application, table, row.key.clone()).await?;

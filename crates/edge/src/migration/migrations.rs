@@ -3,11 +3,11 @@
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{
-    Code, ExtendedMigrationRequest, ExtendedMigrationRows, MigrationDetails, MigrationList, MigrationRowsTaken,
-    MigrationSteered, MigrationStep, Planned, ResynchronizeRequest,
+    Code, ImportBatch, MigrationPlan, MigrationRowsTaken, MigrationStatus, MigrationStatusList, MigrationSteered,
+    MigrationStep, Planned, ResynchronizeRequest,
 };
 use machine::migration::model::replication::Replicate;
-use machine::{Body, ChangeId, ControlMigration, Subject};
+use machine::{Body, ChangeId, ControlMigration};
 
 use super::{details, service};
 use crate::codes::ApiError;
@@ -26,34 +26,29 @@ problems!(MigrationProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused])
 /// List the retained migrations
 #[utoipa::path(
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
-    responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), CatalogProblems),
+    responses((status = 200, description = "The migrations, ordered by id.", body = MigrationStatusList), CatalogProblems),
 )]
-pub(crate) async fn list(api: Api) -> Result<Json<MigrationList>, ApiError> {
+pub(crate) async fn list(api: Api) -> Result<Json<MigrationStatusList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
-    let all = catalog.changes.iter().filter_map(|(id, change)| match &change.subject {
-        Subject::Migration(migration) => Some(details::record(*id, change, migration)),
-        Subject::Application(_)
-        | Subject::Level(_)
-        | Subject::Members(_)
-        | Subject::Takeover(_)
-        | Subject::Security(_) => None,
-    });
-    Ok(Json(MigrationList {
-        index: index.0,
-        migrations: all.collect(),
-    }))
+    let all = catalog
+        .changes
+        .keys()
+        .filter_map(|id| details::of(index, &catalog, *id));
+    let mut list = MigrationStatusList::default();
+    list.index = index.0;
+    list.migrations = all.collect();
+    Ok(Json(list))
 }
 
 /// Show a migration
 ///
-/// Returns the fields of the list, with the migration's options, its row counts, and the result of its latest
-/// verification.
+/// Returns the migration's options, its row counts, and the result of its latest verification.
 #[utoipa::path(
     get, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "show_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
-    responses((status = 200, description = "The migration.", body = MigrationDetails), ShowProblems),
+    responses((status = 200, description = "The migration.", body = MigrationStatus), ShowProblems),
 )]
-pub(crate) async fn show(api: Api, UrlPath(id): UrlPath<u64>) -> Result<Json<MigrationDetails>, ApiError> {
+pub(crate) async fn show(api: Api, UrlPath(id): UrlPath<u64>) -> Result<Json<MigrationStatus>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let details = details::of(index, &catalog, ChangeId(id));
     details.map(Json).ok_or_else(|| unknown(id))
@@ -73,7 +68,7 @@ fn unknown(id: u64) -> ApiError {
 /// unless `overwrite` is set. Otherwise, existing rows with the same keys are replaced.
 #[utoipa::path(
     post, path = "/v1/migrations", tag = "migrations", operation_id = "plan_migration",
-    request_body(content = ExtendedMigrationRequest, description = "The source cluster and the data to copy.", example = json!({
+    request_body(content = MigrationPlan, description = "The source cluster and the data to copy.", example = json!({
         "from": ["127.0.0.1:8070"], "application": "ledger", "tables": [{"from": "accounts"}], "follow": true
     })),
     responses((status = 200, description = "The migration's id.", body = client::wire::Planned), PlanProblems),
@@ -81,7 +76,7 @@ fn unknown(id: u64) -> ApiError {
 pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) -> Result<Written<Planned>, ApiError> {
     let request = api.buffer_json(request, "a migration").await?;
     let form = "{\"from\": [addresses], \"application\", \"tables\", \"follow\", \"mapping\", \"overwrite\", ...}";
-    let input: ExtendedMigrationRequest = request.parse_json(form)?;
+    let input: MigrationPlan = request.parse_json(form)?;
     service::plan_migration(&api, &context, Call { input, request }).await
 }
 
@@ -92,7 +87,7 @@ pub(crate) async fn plan(api: Api, context: RequestContext, request: Request) ->
 #[utoipa::path(
     post, path = "/v1/migrations/{migration}/rows", tag = "migrations", operation_id = "send_rows",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
-    request_body(content = ExtendedMigrationRows, description = "The next rows of a table.", example = json!({
+    request_body(content = ImportBatch, description = "The next rows of a table.", example = json!({
         "table": "accounts", "rows": [{"key": "ada", "document": "{\"balance\": 1}"}], "all": true
     })),
     responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), MigrationProblems),
@@ -106,7 +101,7 @@ pub(crate) async fn send_rows(
     let request = api.buffer_up_to(request, ROWS_BODY_BYTES_MAX, "rows").await?;
     let json = request.body.clone();
     let parsing = move || parse(&json, "{\"table\", \"rows\": [{\"key\", \"document\"}], \"all\"}");
-    let input: ExtendedMigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
+    let input: ImportBatch = api.workers.run_if_large(request.body.len(), parsing).await?;
     service::send_rows(&api, id, Call { input, request }).await
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::{CollectionChanged, MigrationRequest};
+use client::wire::{CollectionChanged, MigrationPlan};
 use client::{Admin, Client, Error, HttpRequest, HttpResponse, Options};
 use environment::Environment;
 use machine::Feature;
@@ -190,13 +190,8 @@ impl Context {
     /// follows all applications.
     pub async fn migrate(&self, application: &str) {
         let Some(successor) = &self.successor else { return };
-        let request = MigrationRequest {
-            from: self.target.addresses.clone(),
-            application: application.to_owned(),
-            follow: true,
-            ..MigrationRequest::default()
-        };
-        self.retry(|| successor.plan_migration(&request)).await;
+        let request = MigrationPlan::new(self.target.addresses.clone(), application).following();
+        self.retry(|| successor.start_migration(&request)).await;
     }
 }
 

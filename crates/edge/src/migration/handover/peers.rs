@@ -102,8 +102,12 @@ pub(crate) async fn show(api: Api, UrlPath(id): UrlPath<String>) -> Result<Json<
 
 /// Adds the records of `peer` that concern the cluster `own`. Reading them requires a quorum there.
 async fn add_records(peer: &Admin, own: &str, state: &mut PeerClusterState) -> Result<(), Error> {
-    let (handover, takeovers, lineage, migrations) =
-        futures::join!(peer.handover(), peer.takeovers(), peer.lineage(), peer.migrations());
+    let (handover, takeovers, lineage, migrations) = futures::join!(
+        peer.handover(),
+        peer.takeovers(),
+        peer.lineage(),
+        peer.list_migrations()
+    );
     state.served_by = Some(handover?.served_by);
     state.takeovers = takeovers?.takeovers;
     state.takeovers.retain(|takeover| takeover.cluster == own);
@@ -114,9 +118,9 @@ async fn add_records(peer: &Admin, own: &str, state: &mut PeerClusterState) -> R
     };
     let running = migrations?.migrations.into_iter();
     let running = running.filter(|it| it.cluster == own && !it.stage.is_final());
-    let reads = running.map(async |it| futures::join!(peer.migration(it.id), peer.migration_progress(it.id)));
+    let reads = running.map(async |it| futures::join!(peer.migration_status(it.id), peer.migration_progress(it.id)));
     for (details, progress) in join_all(reads).await {
-        state.migrations.push(details?);
+        state.migrations.push(details?.into());
         state.progress.extend(progress.ok());
     }
     Ok(())

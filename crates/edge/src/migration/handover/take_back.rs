@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, Request};
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
-use client::wire::{self, Code, MigrationRecord, OtherCluster, Planned, TakeoverRequest};
+use client::wire::{self, Code, MigrationStatus, OtherCluster, Planned, TakeoverRequest};
 use machine::{Caller, Catalog, ClusterId, Feature, Fence, Requester, Stage};
 
 use super::parse_cluster;
@@ -59,7 +59,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         return Err(ApiError::new(Code::ChangeRefused, detail));
     };
     let takeover = pending_revert(&api, catalog.cluster.id, fence).await?;
-    let forward = other_cluster(&api, &fence.addresses)?.migrations().await;
+    let forward = other_cluster(&api, &fence.addresses)?.list_migrations().await;
     let moved = moved_applications(forward.map_err(successor_error)?.migrations, catalog.cluster.id);
     wait_for_reverse_migrations(&api, successor, &moved).await;
     // Below level 3, the takeover is planned with the sender's own permissions.
@@ -105,7 +105,7 @@ fn successor_error(error: client::Error) -> ApiError {
 }
 
 /// Returns the applications of the successor's migrations that ended with its last takeover from the cluster `own`.
-fn moved_applications(mut migrations: Vec<MigrationRecord>, own: ClusterId) -> BTreeSet<String> {
+fn moved_applications(mut migrations: Vec<MigrationStatus>, own: ClusterId) -> BTreeSet<String> {
     migrations.retain(|it| it.cluster == own.name() && it.follow && it.stage == wire::Stage::Finalized);
     let last = migrations.iter().filter_map(|it| it.ended).max();
     let moved = migrations.into_iter().filter(|it| it.ended == last);

@@ -1,7 +1,7 @@
 //! The source of a migration, and the choice between the two engines.
 
 use client::Admin;
-use client::wire::{Code, ExtendedMigrationRequest, MoveSpec};
+use client::wire::{Code, MigrationPlan, MoveSpec};
 use machine::migration::model::mapping::Mapping;
 use machine::{Catalog, Feature, MigrationTable, Shape, Version};
 
@@ -44,7 +44,7 @@ pub(super) fn refusal(reason: impl AsRef<str>) -> ApiError {
 }
 
 /// Returns the name of an option in the request that only the journal engine supports.
-pub(super) fn journal_option(requested: &ExtendedMigrationRequest) -> Option<&'static str> {
+pub(super) fn journal_option(requested: &MigrationPlan) -> Option<&'static str> {
     let options = [
         (!requested.mapping.is_empty(), "a filter, map, lookup or --history"),
         (requested.concurrency.is_some(), "--concurrency"),
@@ -87,11 +87,7 @@ impl Source {
 
     /// Rejects a request that the feed engine would ignore in part, or whose source has outdated rows. Apply repeats
     /// some of these checks, but only after the collections have been created.
-    pub(super) fn check_request(
-        &self,
-        catalog: &Catalog,
-        requested: &ExtendedMigrationRequest,
-    ) -> Result<(), ApiError> {
+    pub(super) fn check_request(&self, catalog: &Catalog, requested: &MigrationPlan) -> Result<(), ApiError> {
         let (service, cluster) = (&catalog.cluster.service, self.layout.cluster);
         let is_successor = service.successor().is_some_and(|fence| fence.to == cluster);
         if service.predecessors.contains(&cluster) && !is_successor && !requested.overwrite {

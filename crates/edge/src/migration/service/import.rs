@@ -1,7 +1,7 @@
 //! Imports rows that a client sends, from files or etcd. Documents become collection rows, which carry a version counter.
 
 use bytes::Bytes;
-use client::wire::{Code, ExtendedMigrationRows, MigrationRowsTaken};
+use client::wire::{Code, ImportBatch, MigrationRowsTaken};
 use machine::{Body, ChangeId, Consistency, ImportRows, ImportedRow, Index, Shape, Subject, TableProgress, TimeMs};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -16,7 +16,7 @@ use crate::service::{Api, Call, Written};
 pub(crate) async fn send_rows(
     api: &Api,
     id: u64,
-    call: Call<ExtendedMigrationRows>,
+    call: Call<ImportBatch>,
 ) -> Result<Written<MigrationRowsTaken>, ApiError> {
     let (requested, request) = (call.input, call.request);
     check_numbers(requested.rows.iter().map(|row| row.expires_at_ms))?;

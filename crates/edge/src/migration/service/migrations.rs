@@ -1,7 +1,7 @@
 //! Planning of a migration.
 
 use client::Admin;
-use client::wire::{ExtendedMigrationRequest, MigrationRequest, MigrationTableSpec, Planned};
+use client::wire::{MigrationPlan, MigrationTableSpec, Planned};
 use machine::limits::MANIFEST_ITEMS_MAX;
 use machine::migration::model::mapping::Mapping;
 use machine::migration::model::replication::{Replicate, ReplicationOptions};
@@ -19,7 +19,7 @@ use crate::service::{Api, Call, Encoded, Operation, RequestContext, Written};
 /// The default rate limit, in rows per second. It is high enough to be effectively unlimited.
 const RATE_DEFAULT: u64 = 1_000_000;
 
-impl Operation for MigrationRequest {
+impl Operation for MigrationPlan {
     fn encode(&self) -> Result<Encoded, ApiError> {
         Encoded::json("/v1/migrations".to_owned(), self, "a migration")
     }
@@ -29,7 +29,7 @@ impl Operation for MigrationRequest {
 pub(crate) async fn plan_migration(
     api: &Api,
     context: &RequestContext,
-    call: Call<ExtendedMigrationRequest>,
+    call: Call<MigrationPlan>,
 ) -> Result<Written<Planned>, ApiError> {
     let (requested, request) = (call.input, call.request);
     validate(api, &requested).await?;
@@ -140,7 +140,7 @@ pub(crate) async fn plan_additional(
 }
 
 /// Returns the request that is equivalent to a plan of unchanged tables.
-fn request_for(plan: &PlanMigration) -> MigrationRequest {
+fn request_for(plan: &PlanMigration) -> MigrationPlan {
     let table = |table: &MigrationTable| MigrationTableSpec {
         from: table.from.clone(),
         to: None,
@@ -148,19 +148,16 @@ fn request_for(plan: &PlanMigration) -> MigrationRequest {
         undo: None,
         command: None,
     };
-    MigrationRequest {
-        from: plan.from.clone(),
-        application: plan.application.clone(),
-        tables: plan.tables.iter().map(table).collect(),
-        follow: plan.follow,
-        events: Some(false),
-        rows_per_second: Some(plan.rate),
-        within_ms: None,
-    }
+    let mut request = MigrationPlan::new(plan.from.clone(), &plan.application);
+    request.tables = plan.tables.iter().map(table).collect();
+    request.follow = plan.follow;
+    request.events = Some(false);
+    request.rows_per_second = Some(plan.rate);
+    request
 }
 
 /// Checks what does not depend on the source, so that an invalid request creates no collections.
-async fn validate(api: &Api, requested: &ExtendedMigrationRequest) -> Result<(), ApiError> {
+async fn validate(api: &Api, requested: &MigrationPlan) -> Result<(), ApiError> {
     let (concurrency, page_size) = (requested.concurrency, requested.page_size);
     check_numbers([requested.rows_per_second, requested.within_ms, concurrency, page_size])?;
     let problem = if concurrency == Some(0) || page_size == Some(0) {
@@ -189,7 +186,7 @@ async fn validate(api: &Api, requested: &ExtendedMigrationRequest) -> Result<(),
 }
 
 /// Returns the plan that copies `tables` once, without streams, and without a source cluster's id.
-fn plan_of(api: &Api, requested: &ExtendedMigrationRequest, tables: Vec<MigrationTable>) -> PlanMigration {
+fn plan_of(api: &Api, requested: &MigrationPlan, tables: Vec<MigrationTable>) -> PlanMigration {
     // The deadline is in log time, which stays consistent across leader changes.
     let deadline = |within: u64| TimeMs(api.now().log.0.saturating_add(within));
     PlanMigration {
@@ -220,12 +217,7 @@ fn find_existing(catalog: &Catalog, plan: &PlanMigration, mapping: &Mapping) -> 
 }
 
 /// Returns the entry that applies a repeated request's confirmations to the running migration, if it lacks them.
-fn confirmation(
-    catalog: &Catalog,
-    change: ChangeId,
-    engine: Engine,
-    requested: &ExtendedMigrationRequest,
-) -> Option<Body> {
+fn confirmation(catalog: &Catalog, change: ChangeId, engine: Engine, requested: &MigrationPlan) -> Option<Body> {
     let (replication, Engine::Journal { history }) = (catalog.replications.get(&change)?, engine) else {
         return None;
     };
@@ -240,11 +232,7 @@ fn confirmation(
 }
 
 /// Plans a migration whose rows are sent by a client.
-async fn plan_import(
-    api: &Api,
-    request: Forward,
-    requested: &ExtendedMigrationRequest,
-) -> Result<Written<Planned>, ApiError> {
+async fn plan_import(api: &Api, request: Forward, requested: &MigrationPlan) -> Result<Written<Planned>, ApiError> {
     if let Some(option) = journal_option(requested) {
         return Err(refusal(format!("{option} applies only to a migration from a cluster")));
     }

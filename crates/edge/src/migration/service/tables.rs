@@ -1,6 +1,6 @@
 //! Selection of the tables that a migration copies, which includes creating the collections that it needs.
 
-use client::wire::{Code, Collection, CollectionRules, ExtendedMigrationRequest, MigrationTableSpec};
+use client::wire::{Code, Collection, CollectionRules, MigrationPlan, MigrationTableSpec};
 use machine::migration::model::mapping::{Mapping, TableMapping};
 use machine::{Catalog, MigrationTable};
 
@@ -17,7 +17,7 @@ pub(super) async fn select(
     api: &Api,
     context: &RequestContext,
     source: &Source,
-    requested: &ExtendedMigrationRequest,
+    requested: &MigrationPlan,
 ) -> Result<(Vec<MigrationTable>, Mapping), ApiError> {
     let application = &requested.application;
     let is_whole = requested.tables.is_empty();
@@ -70,7 +70,7 @@ pub(super) fn unchanged(name: &str) -> MigrationTable {
     }
 }
 
-fn with_general_program(requested: &ExtendedMigrationRequest, name: &str) -> MigrationTable {
+fn with_general_program(requested: &MigrationPlan, name: &str) -> MigrationTable {
     let application = &requested.application;
     if name == CHUNKS_TABLE || (application == collections::APPLICATION && collections::is_internal_table(name)) {
         return unchanged(name);
@@ -83,7 +83,7 @@ fn with_general_program(requested: &ExtendedMigrationRequest, name: &str) -> Mig
 }
 
 /// Returns the tables that the request names. Fails if the source lacks one.
-fn selected(source: &Source, requested: &ExtendedMigrationRequest) -> Result<Vec<MigrationTable>, ApiError> {
+fn selected(source: &Source, requested: &MigrationPlan) -> Result<Vec<MigrationTable>, ApiError> {
     let (application, specs) = (&requested.application, &requested.tables);
     if let Some(unknown) = specs.iter().find(|spec| !source.tables.contains(&spec.from)) {
         let detail = format!(

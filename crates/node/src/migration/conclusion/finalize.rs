@@ -65,7 +65,7 @@ async fn stop_migrations(
         if record.served_by == ServedBy::Itself {
             break;
         }
-        let list = remote.migrations().await?;
+        let list = remote.list_migrations().await?;
         require_current(list.index, record.index)?;
         for migration in &list.migrations {
             if migration.cluster == own && !migration.stage.is_final() {

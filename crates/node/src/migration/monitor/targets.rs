@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::wire::{Code, MigrationRecord};
+use client::wire::{Code, MigrationStatus};
 use environment::Instant;
 use machine::{Catalog, Change, ChangeId, ClusterId, PeerReport, Problem, ProblemKind, Subject};
 
@@ -168,9 +168,9 @@ async fn query_if_silent(
     let addresses = contact.queries.rotate(&expectation.addresses);
     let query = async {
         let remote = monitor.identified(cluster, &addresses).await?;
-        Ok(remote.migrations().await?.migrations)
+        Ok(remote.list_migrations().await?.migrations)
     };
-    let result: Result<Vec<MigrationRecord>, Error> = monitor.within_timeout(query).await;
+    let result: Result<Vec<MigrationStatus>, Error> = monitor.within_timeout(query).await;
     contact.queries.record(result.is_ok(), now);
     match result {
         Ok(migrations) => drop(reports.exchange(cluster, report_from(&migrations, own), period, monitor.watch.now())),
@@ -184,7 +184,7 @@ async fn query_if_silent(
     }
 }
 
-fn report_from(migrations: &[MigrationRecord], source: ClusterId) -> PeerReport {
+fn report_from(migrations: &[MigrationStatus], source: ClusterId) -> PeerReport {
     let (mut report, source) = (PeerReport::default(), source.name());
     for migration in migrations
         .iter()

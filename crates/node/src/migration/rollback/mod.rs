@@ -7,7 +7,7 @@ mod transform;
 use std::sync::Arc;
 
 use client::Admin;
-use client::wire::{MigrationRecord, Stage, TOPICS_APPLICATION, TakeoverRecord};
+use client::wire::{MigrationStatus, Stage, TOPICS_APPLICATION, TakeoverRecord};
 use futures::future::join_all;
 use machine::migration::model::replication::Replicate;
 use machine::{Body, Catalog, ChangeId, Commands, Decision, Fence, Index, PlanMigration, Serving, Subject, TRANSFORM};
@@ -79,7 +79,7 @@ struct Switch {
     takeover: TakeoverRecord,
     /// The index in the other cluster's log at which it began to serve.
     opened: u64,
-    migrations: Vec<MigrationRecord>,
+    migrations: Vec<MigrationStatus>,
 }
 
 impl Switch {
@@ -98,7 +98,7 @@ impl Switch {
         if takeover.stage != Stage::Switched {
             return Ok(None);
         }
-        let list = successor.migrations().await?;
+        let list = successor.list_migrations().await?;
         require_current(list.index, opened)?;
         Ok(Some(Switch {
             takeover,
@@ -163,7 +163,7 @@ async fn reverse_all(
         if !is_completed || record.application == TOPICS_APPLICATION {
             continue;
         }
-        let forward = successor.migration(record.id).await?;
+        let forward = successor.migration_status(record.id).await?;
         require_current(forward.index, switch.opened)?;
         match Reversal::of(catalog, fence, switch, &forward) {
             Ok(reversal) => reversals.push(reversal),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::wire::{MigrationDetails, MigrationTableRecord, from_base64};
+use client::wire::{MigrationStatus, MigrationTableRecord, from_base64};
 use machine::log::codec::Codec;
 use machine::migration::model::mapping::Mapping;
 use machine::migration::model::replication::ReplicationOptions;
@@ -31,10 +31,9 @@ impl Reversal {
         catalog: &Catalog,
         fence: &Fence,
         switch: &Switch,
-        forward: &MigrationDetails,
+        forward: &MigrationStatus,
     ) -> Result<Reversal, String> {
-        let record = &forward.record;
-        let (mut tables, mut mapping) = (record.tables.iter().map(table_of).collect(), mapping_of(forward)?);
+        let (mut tables, mut mapping) = (forward.tables.iter().map(table_of).collect(), mapping_of(forward)?);
         let mut omitted = Vec::new();
         retain(&mut tables, &mut mapping, |table, rules| {
             let reasons = rules.reverse(std::slice::from_ref(table)).err();
@@ -44,7 +43,7 @@ impl Reversal {
         });
         let (mut tables, mut mapping) = mapping.reverse(&tables).map_err(|reasons| reasons.join("; "))?;
         // A table that was dropped here during the migration would invalidate the whole plan.
-        if let Some(active) = catalog.active_version(&record.application) {
+        if let Some(active) = catalog.active_version(&forward.application) {
             retain(&mut tables, &mut mapping, |table, rules| {
                 let targets = rules.targets_of(table, 0);
                 targets.iter().all(|target| active.manifest.table(target).is_some())
@@ -52,19 +51,19 @@ impl Reversal {
         }
         // The reverse migration does not cover the whole application if a table or stream was left behind, or has no
         // inverse. Such data must not be treated as new in the successor. A name with a colon only accepts missing rows.
-        let is_own = |name: &&String| name.split('.').next() == Some(record.application.as_str());
+        let is_own = |name: &&String| name.split('.').next() == Some(forward.application.as_str());
         let mut excluded = switch.takeover.left_behind.iter().filter(is_own);
         let excludes_nothing = excluded.all(|name| name.contains(':'));
         let plan = PlanMigration {
-            application: record.application.clone(),
+            application: forward.application.clone(),
             from: fence.addresses.clone(),
             cluster: fence.to,
             tables,
-            streams: record.streams.iter().map(|stream| stream.name.clone()).collect(),
+            streams: forward.streams.iter().map(|stream| stream.name.clone()).collect(),
             since: Some(Index(switch.opened)),
             follow: true,
-            whole: record.whole && omitted.is_empty() && excludes_nothing,
-            rate: record.rows_per_second,
+            whole: forward.whole && omitted.is_empty() && excludes_nothing,
+            rate: forward.rows_per_second,
             deadline: None,
         };
         let verified = forward.options.as_ref().map(|options| {
@@ -86,9 +85,9 @@ impl Reversal {
 }
 
 /// Returns the successor's tables that `forward` filled and that cannot be replicated back, each with the reason.
-pub(in crate::migration) fn irreversible_tables(forward: &MigrationDetails) -> BTreeMap<String, String> {
+pub(in crate::migration) fn irreversible_tables(forward: &MigrationStatus) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    let mut tables: Vec<MigrationTable> = forward.record.tables.iter().map(table_of).collect();
+    let mut tables: Vec<MigrationTable> = forward.tables.iter().map(table_of).collect();
     let Ok(mut mapping) = mapping_of(forward) else {
         return found;
     };
@@ -120,7 +119,7 @@ fn table_of(record: &MigrationTableRecord) -> MigrationTable {
     }
 }
 
-fn mapping_of(forward: &MigrationDetails) -> Result<Mapping, String> {
+fn mapping_of(forward: &MigrationStatus) -> Result<Mapping, String> {
     let Some(encoded) = &forward.mapping_base64 else {
         return Ok(Mapping::default());
     };
@@ -149,7 +148,7 @@ fn retain(
 }
 
 /// Returns whether the successor has received every row of this cluster's migrated tables.
-fn has_copied_all_rows(catalog: &Catalog, fence: &Fence, forward: &MigrationDetails) -> bool {
+fn has_copied_all_rows(catalog: &Catalog, fence: &Fence, forward: &MigrationStatus) -> bool {
     if forward.sources.iter().any(|one| one.filtered > 0 || one.skipped > 0) {
         return false;
     }
@@ -165,7 +164,7 @@ fn has_copied_all_rows(catalog: &Catalog, fence: &Fence, forward: &MigrationDeta
         let plan = &migration.plan;
         let is_mirror = plan.since.is_none() || replication.options.mirrors_source;
         let has_local_rows = replication.targets.values().any(|target| target.target_only.rows > 0);
-        let is_related = plan.cluster == fence.to && plan.application == forward.record.application;
+        let is_related = plan.cluster == fence.to && plan.application == forward.application;
         is_related.then_some(is_mirror && !has_local_rows)
     });
     earlier.reduce(|one, other| one && other).unwrap_or(false)
@@ -173,14 +172,14 @@ fn has_copied_all_rows(catalog: &Catalog, fence: &Fence, forward: &MigrationDeta
 
 #[cfg(test)]
 mod tests {
-    use client::wire::{MigrationOptions, MigrationRecord, MigrationSourceCounts, Stage, TakeoverRecord, to_base64};
+    use client::wire::{MigrationOptions, MigrationSourceCounts, Stage, TakeoverRecord, to_base64};
     use machine::migration::model::mapping::TableMapping;
     use machine::{ChangeId, ClusterId, TimeMs};
 
     use super::*;
 
     /// Returns a verified migration of the tables `a` and `b`.
-    fn forward(rules: [TableMapping; 2]) -> MigrationDetails {
+    fn forward(rules: [TableMapping; 2]) -> MigrationStatus {
         let table = |name: &str| MigrationTableRecord {
             from: name.into(),
             to: name.into(),
@@ -194,26 +193,15 @@ mod tests {
             reached: None,
             stuck: None,
         };
-        let record = MigrationRecord {
-            id: 3,
-            stage: Stage::Finalized,
-            application: "shop".into(),
-            from: Vec::new(),
-            cluster: String::new(),
-            follow: true,
-            whole: true,
-            paused: false,
-            rows_per_second: 1,
-            trouble: None,
-            tables: vec![table("a"), table("b")],
-            streams: Vec::new(),
-            ended: Some(9),
-        };
         let mapping = Mapping {
             tables: rules.into(),
             ..Mapping::default()
         };
-        let mut details = MigrationDetails::new(9, record);
+        let mut details = MigrationStatus::new(3, Stage::Finalized, "shop");
+        details.follow = true;
+        details.whole = true;
+        details.rows_per_second = 1;
+        details.tables = vec![table("a"), table("b")];
         details.options = Some(MigrationOptions::default());
         details.mapping_base64 = Some(to_base64(&mapping.to_bytes()));
         details.sources = vec![MigrationSourceCounts::default(); 2];
@@ -221,7 +209,7 @@ mod tests {
     }
 
     /// Returns the reversed tables, and whether the plan is whole and mirrors its source.
-    fn check(forward: &MigrationDetails, left_behind: &[&str]) -> (Vec<String>, bool, bool) {
+    fn check(forward: &MigrationStatus, left_behind: &[&str]) -> (Vec<String>, bool, bool) {
         let fence = Fence {
             index: Index(1),
             to: ClusterId(2),

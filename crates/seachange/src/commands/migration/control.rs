@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{
-    HandoverRequest, HandoverStepName, MigrationDetails, MigrationEngine, MigrationStep, MigrationTableRecord,
+    HandoverRequest, HandoverStepName, MigrationEngine, MigrationStatus, MigrationStep, MigrationTableRecord,
     MigrationVerdictState, ResynchronizeRequest, Stage,
 };
 use environment::{Environment, timeout};
@@ -33,7 +33,7 @@ pub(super) async fn pause(arguments: OneArguments, environment: &Environment) ->
 pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment) -> anyhow::Result<()> {
     let (id, cluster) = (arguments.id, &arguments.cluster);
     let admin = cluster.admin(environment)?.here();
-    let before = admin.migration(id).await?;
+    let before = admin.migration_status(id).await?;
     let rescans = arguments.resync || arguments.overwrite || arguments.accept_restored_source;
     if rescans {
         let mut request = ResynchronizeRequest::default();
@@ -41,7 +41,7 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
         admin.resynchronize_migration(id, &request).await?;
     }
     // A resynchronization retries a blocked row itself, and may have completed the migration by now.
-    if !rescans || before.record.paused || arguments.rows_per_second.is_some() {
+    if !rescans || before.paused || arguments.rows_per_second.is_some() {
         let step = MigrationStep {
             paused: Some(false),
             rows_per_second: arguments.rows_per_second,
@@ -52,14 +52,14 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
     let was_stuck = show::is_stuck(&before);
     // A request that ends a pause or changes the rate has succeeded even if the source is unavailable. Release 0.2.0
     // never waits for the source, and scripts may rely on that for feed migrations.
-    let changes_setting = before.record.paused || arguments.rows_per_second.is_some();
+    let changes_setting = before.paused || arguments.rows_per_second.is_some();
     let retries_source =
-        !changes_setting && before.engine == MigrationEngine::Journal && before.record.trouble.is_some();
+        !changes_setting && before.engine == Some(MigrationEngine::Journal) && before.trouble.is_some();
     let retries = was_stuck || rescans || retries_source;
-    let has_result = |now: &MigrationDetails| {
-        let is_blocked = now.record.trouble.is_some();
+    let has_result = |now: &MigrationStatus| {
+        let is_blocked = now.trouble.is_some();
         let has_progress = !is_blocked && (!was_stuck || has_passed_stuck_rows(&before, now));
-        has_progress || show::is_stuck(now) || now.record.stage.is_final() || now.record.paused
+        has_progress || show::is_stuck(now) || now.stage.is_final() || now.paused
     };
     let deadline = environment.clock.now() + RETRY_TIME_MAX;
     let mut details = show::fetch(&admin, id).await?;
@@ -69,7 +69,7 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
     }
     if rescans {
         details = wait_for_copy(&admin, id, cluster, environment).await?;
-    } else if was_stuck && !has_result(&details) && details.record.trouble.is_none() && !cluster.json {
+    } else if was_stuck && !has_result(&details) && details.trouble.is_none() && !cluster.json {
         return output::line(format!(
             "migration {id} is retrying the row: see `seachange migrate show {id}`"
         ));
@@ -82,9 +82,9 @@ pub(super) async fn resume(arguments: ResumeArguments, environment: &Environment
 }
 
 /// Returns whether every table that was blocked by a row has made progress since then.
-fn has_passed_stuck_rows(before: &MigrationDetails, now: &MigrationDetails) -> bool {
+fn has_passed_stuck_rows(before: &MigrationStatus, now: &MigrationStatus) -> bool {
     let progress = |table: &MigrationTableRecord| (table.read, table.reached);
-    let mut tables = before.record.tables.iter().zip(&now.record.tables);
+    let mut tables = before.tables.iter().zip(&now.tables);
     tables.all(|(before, now)| before.stuck.is_none() || progress(before) != progress(now))
 }
 
@@ -93,7 +93,7 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
     let admin = cluster.admin(environment)?.here();
     let details = show::fetch(&admin, id).await?;
     // An earlier invocation may have stopped the migration, but failed to notify the other cluster.
-    if details.record.stage != Stage::Aborted {
+    if details.stage != Stage::Aborted {
         admin.abort(id, None).await?;
         warn_if_unchecked(&admin, &details).await?;
     }
@@ -102,13 +102,13 @@ pub(super) async fn stop(arguments: BothArguments, remote: &Remote, environment:
 }
 
 /// Warns if a migration was stopped before it had checked the unique indexes, which it does at the end of a scan.
-async fn warn_if_unchecked(admin: &Admin, stopped: &MigrationDetails) -> anyhow::Result<()> {
+async fn warn_if_unchecked(admin: &Admin, stopped: &MigrationStatus) -> anyhow::Result<()> {
     if show::verdict(stopped) != Some(MigrationVerdictState::Pending) {
         return Ok(());
     }
     let applications = admin.apps().await?.apps.into_iter();
     let versions = applications
-        .filter(|it| it.name == stopped.record.application)
+        .filter(|it| it.name == stopped.application)
         .flat_map(|it| it.versions);
     let mut indexes = versions.flat_map(|version| version.indexes.into_values().flatten());
     if indexes.any(|index| index.unique) {
@@ -124,22 +124,21 @@ async fn warn_if_unchecked(admin: &Admin, stopped: &MigrationDetails) -> anyhow:
 /// unless other migrations still need that. Only warns if the source cannot be notified.
 pub(super) async fn notify_source(
     admin: &Admin,
-    stopped: &MigrationDetails,
+    stopped: &MigrationStatus,
     remote: &Remote,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let record = &stopped.record;
-    if record.from.is_empty() {
+    if stopped.from.is_empty() {
         return Ok(());
     }
-    let mut running = admin.migrations().await?.migrations;
-    running.retain(|one| one.cluster == record.cluster && !one.stage.is_final());
+    let mut running = admin.list_migrations().await?.migrations;
+    running.retain(|one| one.cluster == stopped.cluster && !one.stage.is_final());
     let served = admin.handover().await?;
-    let withdraws = running.iter().all(|one| !one.follow) && !served.predecessors.contains(&record.cluster);
-    let removes_reader =
-        stopped.engine == MigrationEngine::Journal && running.iter().all(|one| one.application != record.application);
+    let withdraws = running.iter().all(|one| !one.follow) && !served.predecessors.contains(&stopped.cluster);
+    let removes_reader = stopped.engine == Some(MigrationEngine::Journal)
+        && running.iter().all(|one| one.application != stopped.application);
     let withdrawal = HandoverRequest {
-        cluster: record.cluster.clone(),
+        cluster: stopped.cluster.clone(),
         to: served.cluster.clone(),
         change: 0,
         step: HandoverStepName::Announce,
@@ -147,19 +146,19 @@ pub(super) async fn notify_source(
         addresses: Vec::new(),
         hold_ms: None,
     };
-    let source = remote.cluster(admin, &record.cluster, &record.from).await?;
+    let source = remote.cluster(admin, &stopped.cluster, &stopped.from).await?;
     let notify = async {
         if withdraws {
             source.hand_over(&withdrawal).await?;
         }
         if removes_reader {
             source
-                .remove_journal_reader(&record.application, &served.cluster)
+                .remove_journal_reader(&stopped.application, &served.cluster)
                 .await?;
         }
         Ok::<(), client::Error>(())
     };
-    let id = record.id;
+    let id = stopped.id;
     match timeout(environment, NOTIFY_TIME_MAX, notify).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) if is_rejected(&error) => output::progress(format!(
@@ -180,17 +179,16 @@ pub(super) async fn wait_for_copy(
     id: u64,
     cluster: &ClusterFlags,
     environment: &Environment,
-) -> anyhow::Result<MigrationDetails> {
+) -> anyhow::Result<MigrationStatus> {
     let progress = Progress::new(None, cluster.json);
     let mut interval = POLL_INTERVAL / 8;
     loop {
         let details = show::fetch(admin, id).await?;
-        let record = &details.record;
-        let rows: u64 = record.tables.iter().map(|table| table.read).sum();
+        let rows: u64 = details.tables.iter().map(|table| table.read).sum();
         progress.show(0, || format!("{} rows so far", output::grouped(rows)));
-        let is_verifying = show::verdict(&details) == Some(MigrationVerdictState::Pending) && !record.paused;
-        let is_working = record.stage == Stage::Preparing || (record.stage == Stage::Ready && is_verifying);
-        if !is_working || show::is_stuck(&details) || record.trouble.is_some() {
+        let is_verifying = show::verdict(&details) == Some(MigrationVerdictState::Pending) && !details.paused;
+        let is_working = details.stage == Stage::Preparing || (details.stage == Stage::Ready && is_verifying);
+        if !is_working || show::is_stuck(&details) || details.trouble.is_some() {
             progress.clear();
             return Ok(details);
         }
@@ -200,9 +198,9 @@ pub(super) async fn wait_for_copy(
 }
 
 /// Returns an error if the migration was stopped, cannot make progress, or differs from its source.
-pub(super) fn check_outcome(details: &MigrationDetails) -> Result<(), CliError> {
-    let id = details.record.id;
-    if details.record.stage == Stage::Aborted {
+pub(super) fn check_outcome(details: &MigrationStatus) -> Result<(), CliError> {
+    let id = details.id;
+    if details.stage == Stage::Aborted {
         let remedy =
             "The copied rows are kept. If you start the migration again, it writes only the rows that have changed.";
         return Err(CliError::failed(
@@ -221,7 +219,7 @@ pub(super) fn check_outcome(details: &MigrationDetails) -> Result<(), CliError> 
             remedy,
         ));
     }
-    if let Some(problem) = &details.record.trouble {
+    if let Some(problem) = &details.trouble {
         let remedy =
             format!("The migration keeps retrying: see `seachange migrate show {id}`, or cancel it with `stop {id}`.");
         return Err(CliError::failed(format!("no rows are being copied: {problem}"), remedy));

@@ -2,6 +2,7 @@
 
 pub(super) mod collections;
 mod compare;
+mod compat;
 mod control;
 mod dry_run;
 mod estimate;
@@ -237,7 +238,7 @@ impl Command {
             Command::Stop(arguments) => control::stop(arguments, remote, &environment).await,
             Command::Compare(BothArguments { id, cluster, .. }) => {
                 let admin = cluster.admin(&environment)?.here();
-                let migration = show::fetch(&admin, id).await?.record;
+                let migration = show::fetch(&admin, id).await?;
                 compare::run(&admin, &migration, &cluster, remote, &environment).await
             }
             Command::Export(arguments) => arguments.run(environment).await,

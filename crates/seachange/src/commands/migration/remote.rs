@@ -106,7 +106,7 @@ impl Remote {
     /// Returns a client for the cluster at `addresses`. That cluster's id is known only if an earlier migration into
     /// `here` has recorded it.
     pub async fn cluster_at(&self, here: &Admin, addresses: &[String]) -> anyhow::Result<Admin> {
-        let migrations = here.migrations().await?.migrations;
+        let migrations = here.list_migrations().await?.migrations;
         match migrations.iter().rfind(|earlier| lists_all(&earlier.from, addresses)) {
             Some(earlier) => self.cluster(here, &earlier.cluster, addresses).await,
             None => self.without_own_token(addresses),

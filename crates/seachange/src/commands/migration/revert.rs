@@ -256,7 +256,7 @@ async fn request_finalize(
 }
 
 async fn stop_migrations(previous: &Admin, source: &str) -> Result<(), client::Error> {
-    for migration in previous.migrations().await?.migrations {
+    for migration in previous.list_migrations().await?.migrations {
         if migration.cluster == source && !migration.stage.is_final() {
             previous.abort(migration.id, None).await?;
         }

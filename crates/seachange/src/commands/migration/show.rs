@@ -1,7 +1,7 @@
 //! `seachange migrate show`, and the description of a migration that the other subcommands print.
 
 use client::Admin;
-use client::wire::{Code, MigrationDetails, MigrationTableRecord, MigrationVerdictState, Stage};
+use client::wire::{Code, MigrationStatus, MigrationTableRecord, MigrationVerdictState, Stage};
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::CliError;
@@ -12,12 +12,12 @@ pub(super) async fn run(admin: &Admin, id: Option<u64>, cluster: &ClusterFlags) 
     if let Some(id) = id {
         return print(&fetch(admin, id).await?, cluster);
     }
-    let all = admin.migrations().await?.migrations;
+    let all = admin.list_migrations().await?.migrations;
     if all.is_empty() && !cluster.json {
         return output::line("There are no migrations.");
     }
     for record in all {
-        match admin.migration(record.id).await {
+        match admin.migration_status(record.id).await {
             Ok(details) => print(&details, cluster)?,
             // The record has been discarded since it was listed.
             Err(error) if error.code() == Code::UnknownChange => {}
@@ -27,8 +27,8 @@ pub(super) async fn run(admin: &Admin, id: Option<u64>, cluster: &ClusterFlags) 
     Ok(())
 }
 
-pub(super) async fn fetch(admin: &Admin, id: u64) -> anyhow::Result<MigrationDetails> {
-    admin.migration(id).await.map_err(|error| match error.code() {
+pub(super) async fn fetch(admin: &Admin, id: u64) -> anyhow::Result<MigrationStatus> {
+    admin.migration_status(id).await.map_err(|error| match error.code() {
         Code::UnknownChange => {
             let remedy = "`seachange migrate show` lists them.";
             CliError::failed(format!("there is no migration {id}"), remedy).into()
@@ -37,30 +37,29 @@ pub(super) async fn fetch(admin: &Admin, id: u64) -> anyhow::Result<MigrationDet
     })
 }
 
-pub(super) fn is_stuck(details: &MigrationDetails) -> bool {
-    details.record.tables.iter().any(|table| table.stuck.is_some())
+pub(super) fn is_stuck(details: &MigrationStatus) -> bool {
+    details.tables.iter().any(|table| table.stuck.is_some())
 }
 
 /// Returns the result of the verification, or `None` for a migration that is not verified.
-pub(super) fn verdict(details: &MigrationDetails) -> Option<MigrationVerdictState> {
+pub(super) fn verdict(details: &MigrationStatus) -> Option<MigrationVerdictState> {
     details.verdict.as_ref().map(|verdict| verdict.state)
 }
 
-pub(super) fn print(details: &MigrationDetails, cluster: &ClusterFlags) -> anyhow::Result<()> {
+pub(super) fn print(details: &MigrationStatus, cluster: &ClusterFlags) -> anyhow::Result<()> {
     if cluster.json {
         return output::json(details);
     }
     lines(details).iter().try_for_each(output::line)
 }
 
-fn state(details: &MigrationDetails) -> &'static str {
-    let record = &details.record;
-    match record.stage {
+fn state(details: &MigrationStatus) -> &'static str {
+    match details.stage {
         Stage::Preparing | Stage::Ready if is_stuck(details) => "BLOCKED by a row that cannot be imported",
-        Stage::Preparing if record.paused => "paused",
+        Stage::Preparing if details.paused => "paused",
         Stage::Preparing => "copying",
-        Stage::Ready if record.paused => "paused; changes are pending at the source",
-        Stage::Ready if record.trouble.is_some() => "BLOCKED; changes are pending at the source",
+        Stage::Ready if details.paused => "paused; changes are pending at the source",
+        Stage::Ready if details.trouble.is_some() => "BLOCKED; changes are pending at the source",
         Stage::Ready => match verdict(details) {
             Some(MigrationVerdictState::Pending) => "following changes; comparing with the source",
             Some(MigrationVerdictState::Different) => "following changes; DIFFERS from the source",
@@ -68,31 +67,30 @@ fn state(details: &MigrationDetails) -> &'static str {
         },
         Stage::Finalized => "done",
         Stage::Aborted => "stopped",
-        Stage::Switched | Stage::Reverted => record.stage.name(),
+        Stage::Switched | Stage::Reverted => details.stage.name(),
     }
 }
 
-fn lines(details: &MigrationDetails) -> Vec<String> {
-    let record = &details.record;
-    let from = if record.from.is_empty() {
+fn lines(details: &MigrationStatus) -> Vec<String> {
+    let from = if details.from.is_empty() {
         "uploaded rows".to_owned()
     } else {
-        format!("cluster {} ({})", record.cluster, record.from.join(", "))
+        format!("cluster {} ({})", details.cluster, details.from.join(", "))
     };
-    let (id, application) = (record.id, &record.application);
+    let (id, application) = (details.id, &details.application);
     let mut lines = vec![format!("migration {id}: {application} from {from}, {}", state(details))];
     lines.extend(
-        record
+        details
             .trouble
             .iter()
             .map(|text| format!("  {}", output::one_line(text))),
     );
-    for (position, table) in record.tables.iter().enumerate() {
+    for (position, table) in details.tables.iter().enumerate() {
         lines.push(describe_table(details, position, table));
         let stuck = table.stuck.iter().map(|reason| output::one_line(reason));
         lines.extend(stuck.map(|reason| format!("    blocked by a row that cannot be imported: {reason}")));
     }
-    for stream in &record.streams {
+    for stream in &details.streams {
         lines.push(format!("  {}: {} events", stream.name, output::grouped(stream.taken)));
     }
     // A move that takes fields out of a table implies another one for the remaining fields.
@@ -112,7 +110,7 @@ fn lines(details: &MigrationDetails) -> Vec<String> {
     lines
 }
 
-fn describe_table(details: &MigrationDetails, position: usize, table: &MigrationTableRecord) -> String {
+fn describe_table(details: &MigrationStatus, position: usize, table: &MigrationTableRecord) -> String {
     let name = match table.to.as_str() {
         "" => format!("{} (for lookups)", table.from),
         to if to == table.from => to.to_owned(),
@@ -139,15 +137,14 @@ fn describe_table(details: &MigrationDetails, position: usize, table: &Migration
     format!("  {name}: {read} read{counts}{}", reached.unwrap_or_default())
 }
 
-fn describe_verdict(details: &MigrationDetails) -> Option<String> {
-    let record = &details.record;
+fn describe_verdict(details: &MigrationStatus) -> Option<String> {
     let Some(verdict) = &details.verdict else {
-        let has_source_rows = !record.from.is_empty() && !record.tables.is_empty();
+        let has_source_rows = !details.from.is_empty() && !details.tables.is_empty();
         let cause = match details.reverse_since {
             Some(_) => "it reverses a migration that was not verified",
             None => "a cluster was below level 3 when it started",
         };
-        let remedy = if record.follow && !record.stage.is_final() {
+        let remedy = if details.follow && !details.stage.is_final() {
             "; when both clusters are at level 3, you can stop it and start a new one with --overwrite"
         } else {
             ""
@@ -161,8 +158,8 @@ fn describe_verdict(details: &MigrationDetails) -> Option<String> {
             let tables = verdict.tables.join(", ");
             format!("  the digests DIFFER as of source entry {index}: {tables}")
         }
-        _ if record.stage.is_final() => "  not verified".to_owned(),
-        _ if record.stage == Stage::Ready => {
+        _ if details.stage.is_final() => "  not verified".to_owned(),
+        _ if details.stage == Stage::Ready => {
             "  not verified yet; the source may be computing digests, or recomputing expiry times".to_owned()
         }
         _ => "  not verified yet".to_owned(),

@@ -1,15 +1,13 @@
 //! `seachange migrate start`: plans a migration, and waits for its initial copy.
 
 use client::Admin;
-use client::wire::{
-    ExtendedMigrationRequest, MappingSpec, MigrationEngine, MigrationRequest, MigrationTableSpec, Stage,
-};
+use client::wire::{MappingSpec, MigrationEngine, MigrationPlan, MigrationTableSpec, Stage};
 use environment::Environment;
 use machine::DOCUMENTS;
 
 use super::remote::Remote;
 use super::source::{self, Source};
-use super::{StartArguments, collections, control, estimate, show};
+use super::{StartArguments, collections, compat, control, estimate, show};
 use crate::cli::connection::bare_address;
 use crate::cli::exit::CliError;
 use crate::cli::output;
@@ -87,7 +85,7 @@ impl StartArguments {
         }
         if let Some(source) = source {
             source::run(source, &self, &admin, remote).await?;
-            return match admin.migrations().await?.migrations.last() {
+            return match admin.list_migrations().await?.migrations.last() {
                 Some(last) => show::print(&show::fetch(&admin, last.id).await?, &self.cluster),
                 None => Ok(()),
             };
@@ -104,7 +102,7 @@ impl StartArguments {
         for id in planned {
             let details = control::wait_for_copy(&admin, id, &self.cluster, &environment).await?;
             show::print(&details, &self.cluster)?;
-            if details.record.stage == Stage::Aborted {
+            if details.stage == Stage::Aborted {
                 control::notify_source(&admin, &details, remote, &environment).await?;
             }
             control::check_outcome(&details)?;
@@ -124,16 +122,13 @@ impl StartArguments {
                 command: self.as_command.clone(),
             }
         };
-        let released = MigrationRequest {
-            from: self.from.iter().map(|one| bare_address(one)).collect(),
-            application: self.app.clone(),
-            tables: self.tables.iter().map(table).collect(),
-            follow: self.follow,
-            events: self.no_events.then_some(false),
-            rows_per_second: self.rows_per_second,
-            within_ms: self.time_limit_ms(),
-        };
-        let mut request = ExtendedMigrationRequest::from(released.clone());
+        let from = self.from.iter().map(|one| bare_address(one)).collect();
+        let mut request = MigrationPlan::new(from, &self.app);
+        request.tables = self.tables.iter().map(table).collect();
+        request.follow = self.follow;
+        request.events = self.no_events.then_some(false);
+        request.rows_per_second = self.rows_per_second;
+        request.within_ms = self.time_limit_ms();
         if self.tables.is_empty() {
             request.program.clone_from(&self.transform);
             request.undo.clone_from(&self.reverse_transform);
@@ -141,7 +136,7 @@ impl StartArguments {
         request.mapping = mapping;
         (request.concurrency, request.page_size) = (self.concurrency, self.page_size);
         (request.overwrite, request.accept_restored_source) = (self.overwrite, self.accept_restored_source);
-        let send = || admin.plan_extended_migration(&request);
+        let send = || admin.start_migration(&request);
         let result = if self.app == DOCUMENTS {
             collections::retry_after_change(admin, environment, send).await
         } else {
@@ -149,7 +144,7 @@ impl StartArguments {
         };
         match result {
             Ok(planned) => Ok(planned.change),
-            Err(error) if request != released.into() && is_unknown_field(&error) => {
+            Err(error) if compat::rejects_newer_field(&error) => {
                 let what = "the cluster in --at runs a release that does not support one of these flags";
                 let remedy = "Upgrade it to release 0.3.0, or use only the flags that its release has.";
                 Err(CliError::failed(what, remedy).with_code(error.code().name()).into())
@@ -161,15 +156,11 @@ impl StartArguments {
 
 /// Warns if a migration lacks the checks that require level 3 in both clusters.
 async fn warn_if_unverified(admin: &Admin, id: u64) -> anyhow::Result<()> {
-    if show::fetch(admin, id).await?.engine != MigrationEngine::Journal {
+    if show::fetch(admin, id).await?.engine != Some(MigrationEngine::Journal) {
         output::progress(
             "warning: one of the clusters is below level 3, so this migration does not verify its copy, replaces rows \
              that the target wrote, and does not run the moves of a later application version.",
         );
     }
     Ok(())
-}
-
-fn is_unknown_field(error: &client::Error) -> bool {
-    error.code() == client::wire::Code::Malformed && error.to_string().contains("unknown field")
 }

@@ -132,7 +132,7 @@ pub(super) async fn wait_for_reverse_sync(
 ) -> anyhow::Result<()> {
     let deadline = environment.clock.now() + REVERSE_SYNC_TIME_MAX;
     while environment.clock.now() < deadline {
-        let back = before.migrations().await?.migrations;
+        let back = before.list_migrations().await?.migrations;
         let mut back = back
             .iter()
             .filter(|one| one.cluster == serving && !one.stage.is_final())

@@ -10,7 +10,6 @@ use crate::binary::CommandLine;
 use crate::signed::Certificates;
 use crate::wait::until_some;
 
-
 pub(super) fn admin(cluster: &LocalCluster, environment: &Environment) -> Admin {
     let admin = Admin::new(environment.clone(), Options::new(cluster.addresses()));
     admin.unwrap().here()

@@ -5,9 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::wire::{
-    Consistency, ExtendedMigrationRequest, FinalizeRequest, MigrationRecord, MigrationRequest, MigrationStep,
-    MigrationVerdictState, Planned, RevertRequest, Stage, TOPICS_APPLICATION, TakeoverFindingStatus, TakeoverRequest,
-    TopicMigrationRequest,
+    Consistency, FinalizeRequest, MigrationPlan, MigrationStatus, MigrationStep, MigrationVerdictState, Planned,
+    RevertRequest, Stage, TOPICS_APPLICATION, TakeoverFindingStatus, TakeoverRequest, TopicMigrationRequest,
 };
 use client::{Admin, Error, HttpRequest};
 use machine::TRANSFORM;
@@ -177,9 +176,14 @@ impl<'c> Operator<'c> {
     }
 
     /// Returns the target's migrations, and fails if one has stopped at a row.
-    async fn migrations(&self) -> Result<Vec<MigrationRecord>, Finding> {
+    async fn migrations(&self) -> Result<Vec<MigrationStatus>, Finding> {
         let target = self.target();
-        let all = self.clusters.context.retry(|| target.migrations()).await.migrations;
+        let all = self
+            .clusters
+            .context
+            .retry(|| target.list_migrations())
+            .await
+            .migrations;
         for migration in &all {
             let stuck = migration.tables.iter().find(|table| table.stuck.is_some());
             let is_excused = self.excused.contains(&(1 - self.serving, migration.id)) && migration.stage.is_final();
@@ -188,7 +192,7 @@ impl<'c> Operator<'c> {
         Ok(all)
     }
 
-    async fn running(&self) -> Result<Vec<MigrationRecord>, Finding> {
+    async fn running(&self) -> Result<Vec<MigrationStatus>, Finding> {
         let mut all = self.migrations().await?;
         all.retain(|migration| !migration.stage.is_final());
         Ok(all)
@@ -201,7 +205,7 @@ impl<'c> Operator<'c> {
             if self.excused.contains(&(1 - self.serving, id)) {
                 continue;
             }
-            let details = self.clusters.context.retry(|| target.migration(id)).await;
+            let details = self.clusters.context.retry(|| target.migration_status(id)).await;
             let state = details.verdict.as_ref().map(|verdict| verdict.state);
             let has_differed = details.resynchronizations > 0 || state == Some(MigrationVerdictState::Different);
             ensure(!has_differed, NEVER_DIFFERS, || format!("{details:?}"))?;
@@ -210,13 +214,9 @@ impl<'c> Operator<'c> {
     }
 
     /// Returns a request with small pages, so that even the workload's small tables need several.
-    fn request(&self, application: &str, follow: bool) -> ExtendedMigrationRequest {
-        let mut request = ExtendedMigrationRequest::from(MigrationRequest {
-            from: self.clusters.addresses(self.serving),
-            application: application.to_owned(),
-            follow,
-            ..MigrationRequest::default()
-        });
+    fn request(&self, application: &str, follow: bool) -> MigrationPlan {
+        let mut request = MigrationPlan::new(self.clusters.addresses(self.serving), application);
+        request.follow = follow;
         request.page_size = self.clusters.context.pick(&[None, Some(2), Some(7)]);
         request.concurrency = self.clusters.context.pick(&[None, Some(3)]);
         if let Some(mapping) = self.mapping().filter(|_| application == SHOP) {
@@ -227,10 +227,7 @@ impl<'c> Operator<'c> {
 
     async fn plan(&self, subject: &str, follow: bool) -> Result<Planned, Error> {
         if subject != TOPICS_APPLICATION {
-            return self
-                .target()
-                .plan_extended_migration(&self.request(subject, follow))
-                .await;
+            return self.target().start_migration(&self.request(subject, follow)).await;
         }
         let request = TopicMigrationRequest::new(self.clusters.addresses(self.serving));
         let request = if follow { request.following() } else { request };
@@ -335,15 +332,15 @@ impl<'c> Operator<'c> {
     }
 
     /// Replaces the migration of an application.
-    async fn restart(&self, request: &ExtendedMigrationRequest) -> u64 {
+    async fn restart(&self, request: &MigrationPlan) -> u64 {
         let target = self.target();
         let attempt = || async {
-            for migration in target.migrations().await?.migrations {
+            for migration in target.list_migrations().await?.migrations {
                 if migration.application == request.application && !migration.stage.is_final() {
                     target.abort(migration.id, None).await?;
                 }
             }
-            target.plan_extended_migration(request).await
+            target.start_migration(request).await
         };
         self.clusters.context.retry(attempt).await.change
     }

@@ -1,66 +1,6 @@
-//! The parts of the migration API that release 0.3.0 added.
+//! The engine, options, counts and verdict of a migration.
 
 use serde::{Deserialize, Serialize};
-
-use crate::wire::v1::{MappingSpec, MigrationRecord};
-
-/// The response to `GET /v1/migrations/{migration}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
-pub struct MigrationDetails {
-    /// The log index that the response reflects.
-    pub index: u64,
-    /// The fields that `GET /v1/migrations` lists.
-    #[serde(flatten)]
-    pub record: MigrationRecord,
-    /// The method by which the rows are copied.
-    pub engine: MigrationEngine,
-    /// For a reverse migration, the index in the source's log at which the source took over from this cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reverse_since: Option<u64>,
-    /// The result of the latest comparison with the source. Present only for the journal engine.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verdict: Option<MigrationVerdict>,
-    /// The migration's options. Present only for the journal engine.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub options: Option<MigrationOptions>,
-    /// The filters, maps, lookups and moves, if there are any.
-    #[serde(default, skip_serializing_if = "MappingSpec::is_empty")]
-    pub mapping: MappingSpec,
-    /// The mapping in the binary format from which the source cluster plans the reverse migration.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mapping_base64: Option<String>,
-    /// The counts for each source table, in the order of `tables`. Present only for the journal engine.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub sources: Vec<MigrationSourceCounts>,
-    /// The counts for each table of this cluster that receives rows. Present only for the journal engine.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub targets: Vec<MigrationTargetCounts>,
-    /// The number of times that the migration has started to scan the source again.
-    #[serde(default)]
-    pub resynchronizations: u64,
-}
-
-impl MigrationDetails {
-    /// Returns the details of a migration that uses the feed engine.
-    #[must_use]
-    pub fn new(index: u64, record: MigrationRecord) -> Self {
-        MigrationDetails {
-            index,
-            record,
-            engine: MigrationEngine::Feed,
-            reverse_since: None,
-            verdict: None,
-            options: None,
-            mapping: MappingSpec::default(),
-            mapping_base64: None,
-            sources: Vec::new(),
-            targets: Vec::new(),
-            resynchronizations: 0,
-        }
-    }
-}
 
 /// The method by which a migration copies rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

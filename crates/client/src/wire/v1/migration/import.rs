@@ -1,19 +1,16 @@
 //! Rows with everything that a table stores about them, for exports and imports.
-//!
-//! The released [`MigrationRow`] cannot gain fields. The types here extend it, and have the same JSON unless they use
-//! an extension.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::v1::{MigrationRow, content, from_base64, to_base64};
+use crate::wire::v1::{content, from_base64, to_base64};
 
-/// A [`MigrationRow`] that can also have a binary key or document, a shape and an expiry time. Release 0.2.0 rejects a
-/// row that uses one of these.
+/// A row of an import or export. Release 0.2.0 rejects a row that has a binary key or document, a shape or an expiry
+/// time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "ExtendedRowJson", try_from = "ExtendedRowJson")]
+#[serde(into = "ImportRowJson", try_from = "ImportRowJson")]
 #[non_exhaustive]
-pub struct ExtendedMigrationRow {
+pub struct ImportRow {
     /// The row's key.
     pub key: Bytes,
     /// The row's document, or `None` to delete the row.
@@ -24,10 +21,10 @@ pub struct ExtendedMigrationRow {
     pub expires_at_ms: Option<u64>,
 }
 
-impl ExtendedMigrationRow {
+impl ImportRow {
     /// Creates a row without a shape or an expiry time.
     pub fn new(key: impl Into<Bytes>, document: Option<Bytes>) -> Self {
-        ExtendedMigrationRow {
+        ImportRow {
             key: key.into(),
             document,
             shape: None,
@@ -50,12 +47,6 @@ impl ExtendedMigrationRow {
     }
 }
 
-impl From<MigrationRow> for ExtendedMigrationRow {
-    fn from(row: MigrationRow) -> Self {
-        ExtendedMigrationRow::new(row.key, row.document.map(Bytes::from))
-    }
-}
-
 /// The request body of `POST /v1/migrations/{migration}/rows`: the next batch of rows for a migration that has no
 /// source cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -63,11 +54,11 @@ impl From<MigrationRow> for ExtendedMigrationRow {
 #[cfg_attr(feature = "openapi", schema(as = MigrationRows))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub struct ExtendedMigrationRows {
+pub struct ImportBatch {
     /// The name of the target table.
     pub table: String,
     /// The rows, in the order in which they are applied.
-    pub rows: Vec<ExtendedMigrationRow>,
+    pub rows: Vec<ImportRow>,
     /// Whether this is the last batch for the table.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
@@ -95,7 +86,7 @@ pub struct ExportedRows {
     /// The log index at which the documents were read.
     pub index: u64,
     /// The rows, in key order.
-    pub rows: Vec<ExtendedMigrationRow>,
+    pub rows: Vec<ImportRow>,
     /// The `cursor` for the next page, if more rows follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
@@ -105,7 +96,7 @@ pub struct ExportedRows {
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-struct ExtendedRowJson {
+struct ImportRowJson {
     /// The row's key. Either this field or `key_base64` is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<String>,
@@ -127,7 +118,7 @@ struct ExtendedRowJson {
 }
 
 #[cfg(feature = "openapi")]
-crate::wire::v1::schema::shown_as!(ExtendedMigrationRow as "MigrationRow" in ExtendedRowJson);
+crate::wire::v1::schema::shown_as!(ImportRow as "MigrationRow" in ImportRowJson);
 
 /// Returns a document as a string, unless it is not UTF-8 or has control characters that JSON would expand sixfold.
 fn as_text(document: &[u8]) -> Option<&str> {
@@ -136,12 +127,12 @@ fn as_text(document: &[u8]) -> Option<&str> {
     (!document.iter().any(is_control)).then_some(text)
 }
 
-impl From<ExtendedMigrationRow> for ExtendedRowJson {
-    fn from(row: ExtendedMigrationRow) -> Self {
+impl From<ImportRow> for ImportRowJson {
+    fn from(row: ImportRow) -> Self {
         let (key, key_base64) = content::key_of(&row.key);
         let bytes = row.document.as_deref();
         let text = bytes.and_then(as_text);
-        ExtendedRowJson {
+        ImportRowJson {
             key,
             key_base64,
             document: text.map(str::to_owned),
@@ -152,10 +143,10 @@ impl From<ExtendedMigrationRow> for ExtendedRowJson {
     }
 }
 
-impl TryFrom<ExtendedRowJson> for ExtendedMigrationRow {
+impl TryFrom<ImportRowJson> for ImportRow {
     type Error = String;
 
-    fn try_from(json: ExtendedRowJson) -> Result<Self, String> {
+    fn try_from(json: ImportRowJson) -> Result<Self, String> {
         let document = match (json.document, json.document_base64) {
             (Some(_), Some(_)) => {
                 return Err("document and document_base64 are mutually exclusive: specify only one of them".to_owned());
@@ -169,7 +160,7 @@ impl TryFrom<ExtendedRowJson> for ExtendedMigrationRow {
         if document.is_none() && (json.shape.is_some() || json.expires_at_ms.is_some()) {
             return Err("a row with a shape or an expiry time must have a document".to_owned());
         }
-        Ok(ExtendedMigrationRow {
+        Ok(ImportRow {
             key: content::key_from((json.key, json.key_base64))?.ok_or("a row must have `key` or `key_base64`")?,
             document: document.map(Bytes::from),
             shape: json.shape,
@@ -183,31 +174,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_type_parses_rows_without_extensions() {
-        let plain = ExtendedMigrationRow::new("a", Some("{\n\"n\": 1.0}".into()));
-        let with = |change: fn(&mut ExtendedMigrationRow)| {
-            let mut row = plain.clone();
-            change(&mut row);
-            row
-        };
-        for (row, is_extended) in [
-            (plain.clone(), false),
-            (with(|row| row.document = None), false),
-            (with(|row| row.document = Some(Bytes::new())), false),
-            (with(|row| row.key = Bytes::from_static(b"\xff")), true),
-            (with(|row| row.document = Some(Bytes::from_static(b"\0"))), true),
-            (with(|row| row.shape = Some(2)), true),
-            (with(|row| row.expires_at_ms = Some(7)), true),
-        ] {
-            let text = serde_json::to_string(&row).unwrap();
-            assert_eq!(serde_json::from_str::<ExtendedMigrationRow>(&text).unwrap(), row);
-            assert_eq!(row.extension().is_some(), is_extended, "{text}");
-            let released = serde_json::from_str::<MigrationRow>(&text).ok();
-            assert_eq!(released.map(Into::into), (!is_extended).then_some(row));
-        }
-    }
-
-    #[test]
     fn contradictory_rows_are_rejected() {
         for text in [
             r#"{"document":"1"}"#,
@@ -215,7 +181,7 @@ mod tests {
             r#"{"key":"a","document_base64":"?"}"#,
             r#"{"key":"a","expires_at_ms":7}"#,
         ] {
-            assert!(serde_json::from_str::<ExtendedMigrationRow>(text).is_err(), "{text}");
+            assert!(serde_json::from_str::<ImportRow>(text).is_err(), "{text}");
         }
     }
 }

@@ -9,15 +9,16 @@ mod peer;
 mod progress;
 mod record;
 mod request;
+mod status;
 mod takeover;
 mod takeover_dry_run;
 mod topics;
 
 pub use details::{
-    MigrationDetails, MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts,
-    MigrationVerdict, MigrationVerdictState, ResynchronizeRequest,
+    MigrationEngine, MigrationOptions, MigrationSourceCounts, MigrationTargetCounts, MigrationVerdict,
+    MigrationVerdictState, ResynchronizeRequest,
 };
-pub use import::{ExportParameters, ExportedRows, ExtendedMigrationRow, ExtendedMigrationRows};
+pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportRow};
 pub use journal::{JournalChanged, JournalList, JournalRecord};
 pub use lineage::{
     ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
@@ -28,14 +29,16 @@ pub use peer::{
     PeerCluster, PeerClusterFinding, PeerClusterHealth, PeerClusterList, PeerClusterState, TakeBackDryRunRequest,
 };
 pub use progress::{CopyProgress, MigrationProgress, MigrationWithdrawn};
-pub use record::{
-    MigrationControlled, MigrationList, MigrationRecord, MigrationRow, MigrationRows, MigrationRowsTaken,
-    MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
-};
-pub use request::{ExtendedMigrationRequest, MigrationRequest};
+pub use record::{MigrationControlled, MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord};
+pub use request::{MigrationPlan, MigrationTableSpec};
+pub use status::{MigrationStatus, MigrationStatusList};
 pub use takeover::{
     ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
     ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
 pub use takeover_dry_run::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};
 pub use topics::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};
+
+#[path = "../../compat/migration/mod.rs"]
+mod released;
+pub use released::*;

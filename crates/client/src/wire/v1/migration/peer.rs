@@ -41,6 +41,7 @@ pub struct PeerClusterState {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub served_by: Option<ServedBy>,
     /// Its running migrations from this cluster, ordered by id.
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<super::MigrationStatus>))]
     pub migrations: Vec<MigrationDetails>,
     /// The progress of those migrations. Release 0.2.0 does not report it.
     pub progress: Vec<MigrationProgress>,

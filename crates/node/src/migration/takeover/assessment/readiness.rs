@@ -72,7 +72,7 @@ pub(super) async fn explain_irreversible(
     let Some(fence) = cluster.service.successor().filter(|_| has_losses) else {
         return Ok(());
     };
-    let (takeovers, migrations) = futures::try_join!(source.takeovers(), source.migrations())?;
+    let (takeovers, migrations) = futures::try_join!(source.takeovers(), source.list_migrations())?;
     let takeover = takeovers.takeovers.iter().find(|record| record.id == fence.change.0);
     let Some(opened) = takeover.and_then(|record| record.switch_index) else {
         return Ok(());
@@ -81,7 +81,7 @@ pub(super) async fn explain_irreversible(
         if record.cluster != cluster.id.name() || record.ended != Some(opened) {
             continue;
         }
-        for (table, reason) in irreversible_tables(&source.migration(record.id).await?) {
+        for (table, reason) in irreversible_tables(&source.migration_status(record.id).await?) {
             let name = format!("{}.{table}", record.application);
             if let Some(finding) = findings.iter_mut().find(|it| it.code == TABLE && it.name == name) {
                 finding.message = format!(

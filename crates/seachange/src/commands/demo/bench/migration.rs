@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use client::wire::MigrationRequest;
+use client::wire::MigrationPlan;
 use environment::Environment;
 use futures::future::join;
 use serde::Serialize;
@@ -148,14 +148,9 @@ async fn measure(plan: &Plan, program: &Path, rows: u32, environment: &Environme
     import(rows, &addresses, environment).await?;
 
     output::progress("copying the rows");
-    let request = MigrationRequest {
-        from: addresses.clone(),
-        application: "resources".to_owned(),
-        follow: true,
-        ..MigrationRequest::default()
-    };
+    let request = MigrationPlan::new(addresses.clone(), "resources").following();
     let started = environment.clock.now();
-    following.admin.plan_migration(&request).await?;
+    following.admin.start_migration(&request).await?;
     following.wait_until_following(1).await?;
     let rows_per_second = output::per_second(rows.into(), environment.clock.now() - started);
 

@@ -9,7 +9,7 @@ mod writer;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
-use client::wire::{MigrationRequest, TopicMigrationRequest};
+use client::wire::{MigrationPlan, TopicMigrationRequest};
 use environment::Environment;
 use futures::future::{join, try_join};
 
@@ -76,14 +76,9 @@ async fn start(package: Package, environment: &Environment) -> anyhow::Result<Si
 /// Starts the migrations, and waits until they follow live changes. Returns the number of rows written.
 async fn copy(plan: &Plan, old: &Side, new: &Side, environment: &Environment) -> anyhow::Result<u64> {
     for application in ["resources", "documents"] {
-        let request = MigrationRequest {
-            from: old.cluster.addresses(),
-            application: application.to_owned(),
-            follow: true,
-            rows_per_second: plan.rows_per_second,
-            ..MigrationRequest::default()
-        };
-        collections::retry_after_change(&new.admin, environment, || new.admin.plan_migration(&request)).await?;
+        let mut request = MigrationPlan::new(old.cluster.addresses(), application).following();
+        request.rows_per_second = plan.rows_per_second;
+        collections::retry_after_change(&new.admin, environment, || new.admin.start_migration(&request)).await?;
     }
     let topics = TopicMigrationRequest::new(old.cluster.addresses()).following();
     new.admin.plan_topic_migration(&topics).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use client::Admin;
-use client::wire::{MigrationRecord, RevertRequest, RevertStage, Stage, TakeoverRequest};
+use client::wire::{MigrationStatus, RevertRequest, RevertStage, Stage, TakeoverRequest};
 use environment::Environment;
 
 use crate::cli::connection::admin_at;
@@ -39,8 +39,8 @@ impl Side {
     /// number of rows written.
     pub async fn wait_until_following(&self, count: usize) -> anyhow::Result<u64> {
         loop {
-            let all = self.admin.migrations().await?.migrations;
-            let running: Vec<MigrationRecord> = all.into_iter().filter(|one| !one.stage.is_final()).collect();
+            let all = self.admin.list_migrations().await?.migrations;
+            let running: Vec<MigrationStatus> = all.into_iter().filter(|one| !one.stage.is_final()).collect();
             let tables = || running.iter().flat_map(|one| &one.tables);
             if let Some(reason) = tables().find_map(|table| table.stuck.as_ref()) {
                 bail!("a migration has stopped at a row: {reason}");

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use client::Admin;
 use client::wire::{
-    MigrationDetails, MigrationRecord, MigrationTableRecord, MigrationVerdictState, Stage, TOPICS_APPLICATION,
-    TableList, from_base64,
+    MigrationStatus, MigrationTableRecord, MigrationVerdictState, Stage, TOPICS_APPLICATION, TableList, from_base64,
 };
 use environment::Environment;
 use machine::log::codec::Codec;
@@ -42,7 +41,7 @@ struct Totals {
 
 pub(super) async fn run(
     target: &Admin,
-    migration: &MigrationRecord,
+    migration: &MigrationStatus,
     flags: &ClusterFlags,
     remote: &Remote,
     environment: &Environment,
@@ -72,7 +71,7 @@ pub(super) async fn run(
         source: target,
         ..forward
     };
-    report_one_way_tables(&target.migration(migration.id).await?, &reverse);
+    report_one_way_tables(migration, &reverse);
     for id in reverse.iter().map(|back| back.id) {
         output::progress(format!(
             "This cluster has taken over, so its rows are compared through migration {id} of the other cluster."
@@ -83,10 +82,10 @@ pub(super) async fn run(
 }
 
 /// Names the tables that `forward` filled, and that none of the `reverse` migrations reads.
-fn report_one_way_tables(forward: &MigrationDetails, reverse: &[MigrationRecord]) {
+fn report_one_way_tables(forward: &MigrationStatus, reverse: &[MigrationStatus]) {
     let mut tables: BTreeSet<&String> = forward.targets.iter().map(|target| &target.table).collect();
     // Only a verified migration lists its targets, and it omits the tables that are imported through a command.
-    let unlisted = (forward.record.tables.iter()).filter(|table| forward.verdict.is_none() || table.command.is_some());
+    let unlisted = (forward.tables.iter()).filter(|table| forward.verdict.is_none() || table.command.is_some());
     tables.extend(unlisted.map(|table| &table.to));
     for table in reverse.iter().flat_map(|back| &back.tables) {
         tables.remove(&table.from);
@@ -100,7 +99,7 @@ fn report_one_way_tables(forward: &MigrationDetails, reverse: &[MigrationRecord]
 }
 
 /// Reports the state of a topic migration, which compares the digests whenever it has caught up.
-fn report_topics(migration: &MigrationRecord, flags: &ClusterFlags) -> anyhow::Result<()> {
+fn report_topics(migration: &MigrationStatus, flags: &ClusterFlags) -> anyhow::Result<()> {
     let problem = match (&migration.trouble, migration.stage) {
         (Some(trouble), _) => output::one_line(trouble),
         (None, Stage::Ready | Stage::Finalized) if flags.json => return Ok(()),
@@ -116,8 +115,8 @@ fn report_topics(migration: &MigrationRecord, flags: &ClusterFlags) -> anyhow::R
 /// Returns the source's migrations that replicate the rows back, if `migration` ended in a switch that can be reverted.
 async fn reverse_migrations(
     forward: &Comparison<'_>,
-    migration: &MigrationRecord,
-) -> anyhow::Result<Vec<MigrationRecord>> {
+    migration: &MigrationStatus,
+) -> anyhow::Result<Vec<MigrationStatus>> {
     if !migration.follow || migration.ended.is_none() {
         return Ok(Vec::new());
     }
@@ -127,12 +126,12 @@ async fn reverse_migrations(
     }
     let own = forward.target.handover().await?.cluster;
     wait_for_reverse_sync(forward.source, &own, forward.environment).await?;
-    let is_reverse = |back: &MigrationRecord| {
+    let is_reverse = |back: &MigrationStatus| {
         let returns = |table: &MigrationTableRecord| migration.tables.iter().any(|forth| forth.from == table.to);
         let is_running = back.cluster == own && back.application == migration.application && !back.stage.is_final();
         is_running && back.tables.iter().any(returns)
     };
-    let all = forward.source.migrations().await?.migrations;
+    let all = forward.source.list_migrations().await?.migrations;
     Ok(all.into_iter().filter(is_reverse).collect())
 }
 
@@ -153,7 +152,7 @@ impl Comparison<'_> {
             let remedy = format!("Run `seachange migrate resume {id} --resync` on the cluster that receives the rows.");
             return Err(CliError::failed(what, remedy).into());
         }
-        let has_ended = details.record.stage.is_final();
+        let has_ended = details.stage.is_final();
         let was_equal = has_ended && state == MigrationVerdictState::Equal;
         if was_equal {
             output::progress(format!(
@@ -199,15 +198,15 @@ impl Comparison<'_> {
     }
 
     /// Explains why a running migration has no digests, if the clusters' levels no longer prevent them.
-    async fn explain_unverified(&self, details: &MigrationDetails) -> anyhow::Result<()> {
+    async fn explain_unverified(&self, details: &MigrationStatus) -> anyhow::Result<()> {
         let (ours, theirs) = futures::try_join!(self.target.level(), self.source.level())?;
         let required = Feature::VerifiedMigrations.level();
         if Level(ours.level.min(theirs.level)) < required {
             return Ok(());
         }
-        let MigrationRecord {
+        let MigrationStatus {
             id, application, from, ..
-        } = &details.record;
+        } = details;
         let cause = match details.reverse_since {
             Some(_) => "reverses a migration that was not verified".to_owned(),
             None => format!("began below level {required}"),
@@ -228,9 +227,9 @@ impl Comparison<'_> {
     }
 
     /// Prints the differing keys of the selected target tables, as far as they can be compared row by row.
-    async fn compare_rows(&self, details: &MigrationDetails, selects: impl Fn(&str) -> bool) -> anyhow::Result<Totals> {
-        let (application, mut totals) = (&details.record.application, Totals::default());
-        let tables = details.record.tables.iter().enumerate();
+    async fn compare_rows(&self, details: &MigrationStatus, selects: impl Fn(&str) -> bool) -> anyhow::Result<Totals> {
+        let (application, mut totals) = (&details.application, Totals::default());
+        let tables = details.tables.iter().enumerate();
         let tables: Vec<_> = tables.filter(|(_, table)| selects(&table.to)).collect();
         if tables.is_empty() {
             return Ok(totals);

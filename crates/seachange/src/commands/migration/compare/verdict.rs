@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{MigrationDetails, MigrationVerdictState};
+use client::wire::{MigrationStatus, MigrationVerdictState};
 use environment::Environment;
 
 use super::super::POLL_INTERVAL;
@@ -20,26 +20,26 @@ pub(super) async fn wait(
     source: &Admin,
     id: u64,
     environment: &Environment,
-) -> anyhow::Result<(MigrationDetails, bool)> {
+) -> anyhow::Result<(MigrationStatus, bool)> {
     let index = source.handover().await?.index;
     let (mut last, mut progressed) = (None, environment.clock.now());
     loop {
-        let details = target.migration(id).await?;
-        let (record, Some(verdict)) = (&details.record, &details.verdict) else {
+        let details = target.migration_status(id).await?;
+        let Some(verdict) = &details.verdict else {
             return Ok((details, false));
         };
-        let is_blocked = record.paused || record.tables.iter().any(|table| table.stuck.is_some());
-        if record.stage.is_final() || is_blocked {
+        let is_blocked = details.paused || details.tables.iter().any(|table| table.stuck.is_some());
+        if details.stage.is_final() || is_blocked {
             return Ok((details, false));
         }
         if verdict.state != MigrationVerdictState::Pending && verdict.index >= Some(index) {
             return Ok((details, true));
         }
-        let (now, progress) = (environment.clock.now(), Some(record.tables.clone()));
+        let (now, progress) = (environment.clock.now(), Some(details.tables.clone()));
         if progress != last {
             (last, progressed) = (progress, now);
         } else if now - progressed > SILENCE_MAX {
-            let cause = record.trouble.as_deref().unwrap_or("it is making no progress");
+            let cause = details.trouble.as_deref().unwrap_or("it is making no progress");
             let what = format!(
                 "migration {id} has not reached source entry {index}: {}",
                 output::one_line(cause)
@@ -51,7 +51,7 @@ pub(super) async fn wait(
 }
 
 /// Summarizes a migration whose digests match as of the source's `index`.
-pub(super) fn describe(details: &MigrationDetails, index: u64) -> String {
+pub(super) fn describe(details: &MigrationStatus, index: u64) -> String {
     let rows = output::grouped(details.targets.iter().map(|target| target.rows).sum());
     let mut lines = vec![format!(
         "{rows} rows match the source, with their expiry times, as of source entry {index}."
@@ -70,7 +70,7 @@ pub(super) fn describe(details: &MigrationDetails, index: u64) -> String {
     for target in &details.targets {
         count(&target.table, target.target_only, "only in the target cluster");
     }
-    for (table, source) in details.record.tables.iter().zip(&details.sources) {
+    for (table, source) in details.tables.iter().zip(&details.sources) {
         if table.command.is_some() {
             count(
                 &table.from,

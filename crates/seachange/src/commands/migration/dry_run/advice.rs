@@ -1,7 +1,7 @@
 //! The findings that a destination of release 0.2.0 neither reports nor refuses a takeover for.
 
 use client::wire::{
-    Collection, MigrationRecord, MigrationTableRecord, TakeoverFinding, TakeoverFindingStatus as Status,
+    Collection, MigrationStatus, MigrationTableRecord, TakeoverFinding, TakeoverFindingStatus as Status,
 };
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::Finding;
@@ -69,7 +69,7 @@ pub(super) fn missing_checks(source: Option<Level>) -> impl Iterator<Item = Take
 
 /// Reports the rows that a migration has filtered or skipped. Release 0.2.0 has one count for both causes, and counts a
 /// copied row that a transform later filters as deleted.
-pub(super) fn left_out(migration: &MigrationRecord, excluded: &[String]) -> Vec<TakeoverFinding> {
+pub(super) fn left_out(migration: &MigrationStatus, excluded: &[String]) -> Vec<TakeoverFinding> {
     let mut findings = Vec::new();
     for record in &migration.tables {
         let (table, count) = (format!("{}.{}", migration.application, record.from), record.left_out);
@@ -161,7 +161,7 @@ fn applications(inventory: &Inventory) -> Vec<TakeoverFinding> {
 }
 
 /// Reports the tables whose rows the destination's version would have moved in an upgrade from the source's version.
-fn omitted_moves(inventory: &Inventory, migration: &MigrationRecord) -> Vec<TakeoverFinding> {
+fn omitted_moves(inventory: &Inventory, migration: &MigrationStatus) -> Vec<TakeoverFinding> {
     let application = &migration.application;
     let versions = [&inventory.source, &inventory.destination].map(|cluster| cluster.active_version(application));
     let [Some(theirs), Some(own)] = versions else {
@@ -254,7 +254,7 @@ fn settings(source: &Cluster, destination: &Cluster) -> Vec<TakeoverFinding> {
 }
 
 /// Returns the reasons why the source cannot replicate a migration's rows back after the takeover.
-fn revert_obstacles(inventory: &Inventory, migration: &MigrationRecord) -> Vec<String> {
+fn revert_obstacles(inventory: &Inventory, migration: &MigrationStatus) -> Vec<String> {
     let (source, name, mut reasons) = (&inventory.source, &migration.application, Vec::new());
     for table in &migration.tables {
         if table.command.is_some() {

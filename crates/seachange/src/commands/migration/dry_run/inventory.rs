@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::wire::{
-    ApplicationInfo, Code, Collection, CollectionList, ConsumerRecord, HandoverRecord, MigrationRecord, SettingRecord,
+    ApplicationInfo, Code, Collection, CollectionList, ConsumerRecord, HandoverRecord, MigrationStatus, SettingRecord,
     StreamRecord, TimersParameters, TopicRecord, VersionInfo,
 };
 use client::{Admin, Error};
@@ -30,7 +30,7 @@ pub(super) struct Inventory {
     /// The source's applications that have calls, which require level 3.
     pub with_calls: BTreeSet<String>,
     /// The destination's running migrations from the source.
-    pub migrations: Vec<MigrationRecord>,
+    pub migrations: Vec<MigrationStatus>,
 }
 
 impl Cluster {
@@ -65,7 +65,7 @@ impl Inventory {
         let (theirs, ours) = futures::try_join!(Cluster::fetch(source), Cluster::fetch(destination))?;
         let (level, streams, topics, consumers) =
             futures::try_join!(source.level(), source.streams(), source.topics(), source.consumers())?;
-        let mut migrations = destination.migrations().await?.migrations;
+        let mut migrations = destination.list_migrations().await?.migrations;
         migrations.retain(|it| it.cluster == theirs.handover.cluster && !it.stage.is_final());
         let (source_level, mut unportable_timers) = (Level(level.level), Vec::new());
         if source_level >= Feature::FailedTimers.level() {
@@ -91,7 +91,7 @@ impl Inventory {
     }
 
     /// Returns the migrations that keep replicating the source's writes.
-    pub fn following(&self) -> impl Iterator<Item = &MigrationRecord> {
+    pub fn following(&self) -> impl Iterator<Item = &MigrationStatus> {
         self.migrations.iter().filter(|migration| migration.follow)
     }
 

@@ -1,6 +1,6 @@
 //! Predicts why a destination of release 0.2.0 would refuse a takeover. The rules are those of that release.
 
-use client::wire::{MigrationRecord, ServedBy, Stage, TakeoverFinding, TakeoverFindingStatus as Status};
+use client::wire::{MigrationStatus, ServedBy, Stage, TakeoverFinding, TakeoverFindingStatus as Status};
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::Finding;
 use machine::{AUDIT_STREAM, DOCUMENTS};
@@ -68,7 +68,7 @@ pub(super) fn accepts(excluded: &str, finding: &TakeoverFinding) -> bool {
     finding.name == excluded || (finding.code != "topic" && (before(':') || before('.')))
 }
 
-fn not_ready(migration: &MigrationRecord) -> Option<TakeoverFinding> {
+fn not_ready(migration: &MigrationStatus) -> Option<TakeoverFinding> {
     let (state, command) = if migration.paused {
         ("is paused", "resume")
     } else if migration.trouble.is_some() || migration.tables.iter().any(|table| table.stuck.is_some()) {

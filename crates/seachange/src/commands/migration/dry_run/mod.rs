@@ -103,7 +103,7 @@ pub(super) async fn unenforced(
     destination: &Admin,
     request: &TakeoverRequest,
 ) -> Result<TakeoverDryRun, client::Error> {
-    let migrations = destination.migrations().await?.migrations;
+    let migrations = destination.list_migrations().await?.migrations;
     let following = migrations.iter().filter(|it| it.follow && !it.stage.is_final());
     let left_out = following.flat_map(|migration| advice::left_out(migration, &request.leave_behind));
     let mut dry_run = TakeoverDryRun::default();

@@ -3,7 +3,7 @@
 //! A collection has its own table. Its earlier versions and the chunks of its files are in two tables that all
 //! collections share.
 
-use client::wire::{Blob, ExtendedMigrationRow};
+use client::wire::{Blob, ImportRow};
 use machine::{Digest, upload_name};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -32,7 +32,7 @@ pub fn split_key(key: &[u8]) -> Option<(&str, &[u8])> {
 }
 
 /// Returns the file that a stored document or version refers to.
-pub fn file_of(row: &ExtendedMigrationRow) -> Option<Blob> {
+pub fn file_of(row: &ImportRow) -> Option<Blob> {
     serde_json::from_str(file_reference(row.document.as_deref()?)?).ok()
 }
 
@@ -43,7 +43,7 @@ pub fn upload_in(collection: &str, upload: &str) -> String {
 }
 
 /// Makes a stored document refer to the copy of its file in `collection`. All other bytes stay the same.
-pub fn move_file(row: &mut ExtendedMigrationRow, collection: &str) {
+pub fn move_file(row: &mut ImportRow, collection: &str) {
     let moved = || {
         let (stored, mut file) = (row.document.as_deref()?, file_of(row)?);
         file.upload = upload_in(collection, &file.upload);
@@ -76,7 +76,7 @@ mod tests {
         let stored = |upload: &str| {
             let file = format!(r#"{{"media":"a/b","bytes":1,"upload":"{upload}","pieces":1}}"#);
             let document = format!(r#"{{"document":{{"value": 1.0}},"value":{file},"successor":2}}"#);
-            ExtendedMigrationRow::new("k", Some(document.into()))
+            ImportRow::new("k", Some(document.into()))
         };
         let mut row = stored("a.01");
         move_file(&mut row, "b");

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
-use client::wire::{Collection, CollectionRules, ExtendedMigrationRow, from_base64, to_base64};
+use client::wire::{Collection, CollectionRules, ImportRow, from_base64, to_base64};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
@@ -12,10 +12,7 @@ use serde_json::value::RawValue;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     /// A row. Only files that other programs write omit the table.
-    Row {
-        table: Option<String>,
-        row: ExtendedMigrationRow,
-    },
+    Row { table: Option<String>, row: ImportRow },
     /// A collection and its rules.
     Collection(Collection),
 }
@@ -82,7 +79,7 @@ impl Line {
     pub fn parse_bare_key(text: &[u8]) -> Option<Line> {
         let object = Some(text).filter(|text| text.trim_ascii_start().starts_with(b"{"))?;
         let BareKey { table, key } = serde_json::from_slice(object).ok()?;
-        let row = ExtendedMigrationRow::new(key_of(&key)?, None);
+        let row = ImportRow::new(key_of(&key)?, None);
         Some(Line::Row { table, row })
     }
 
@@ -100,7 +97,7 @@ impl Line {
             return Ok(Line::Collection(Collection { name, rules }));
         }
         ensure!(fields.rules.is_none(), "it has `rules`, but no `collection`");
-        let mut row = ExtendedMigrationRow::new(fields.key()?, fields.document()?);
+        let mut row = ImportRow::new(fields.key()?, fields.document()?);
         if row.document.is_some() {
             (row.shape, row.expires_at_ms) = (fields.shape, fields.expires_at_ms);
         }
@@ -110,7 +107,7 @@ impl Line {
 }
 
 impl Fields {
-    fn of_row(table: Option<String>, row: &ExtendedMigrationRow) -> serde_json::Result<Fields> {
+    fn of_row(table: Option<String>, row: &ImportRow) -> serde_json::Result<Fields> {
         let mut fields = Fields {
             table,
             shape: row.shape,
@@ -225,7 +222,7 @@ mod tests {
             shape: Option<u16>,
             expires_at_ms: Option<u64>,
         ) {
-            let mut row = ExtendedMigrationRow::new(key, Some(document.into()));
+            let mut row = ImportRow::new(key, Some(document.into()));
             (row.shape, row.expires_at_ms) = (shape, expires_at_ms);
             let line = || Line::Row { table: Some("t".into()), row: row.clone() };
             let mut text = Vec::new();

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use client::Admin;
-use client::wire::{Code, Collection, CollectionList, ExtendedMigrationRow, ServedBy};
+use client::wire::{Code, Collection, CollectionList, ImportRow, ServedBy};
 use environment::Environment;
 use machine::DOCUMENTS;
 
@@ -297,7 +297,7 @@ impl<W: Write> Exporter<'_, W> {
         Ok(())
     }
 
-    async fn write_file_of(&mut self, table: &str, row: &ExtendedMigrationRow) -> anyhow::Result<()> {
+    async fn write_file_of(&mut self, table: &str, row: &ImportRow) -> anyhow::Result<()> {
         let file = documents::file_of(row).filter(|_| self.adds_chunks);
         let Some(file) = file.filter(|file| self.uploads.insert(file.upload.clone())) else {
             return Ok(());
@@ -317,7 +317,7 @@ impl<W: Write> Exporter<'_, W> {
         Ok(())
     }
 
-    fn write_rows(&mut self, table: &str, rows: Vec<ExtendedMigrationRow>) -> anyhow::Result<()> {
+    fn write_rows(&mut self, table: &str, rows: Vec<ImportRow>) -> anyhow::Result<()> {
         for row in rows {
             let table = Some(table.to_owned());
             Line::Row { table, row }.write(&mut self.out)?;

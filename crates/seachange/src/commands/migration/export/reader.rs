@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use client::wire::{Code, ExportParameters, ExtendedMigrationRow, Row, RowsParameters};
+use client::wire::{Code, ExportParameters, ImportRow, Row, RowsParameters};
 use client::{Admin, Error};
 
 /// The number of rows per request to a node of release 0.2.0.
@@ -74,7 +74,7 @@ impl<'a> TableReader<'a> {
         &self,
         table: &str,
         parameters: &ExportParameters,
-    ) -> Result<(Vec<ExtendedMigrationRow>, Option<String>), Error> {
+    ) -> Result<(Vec<ImportRow>, Option<String>), Error> {
         if !self.lacks_expiry_times() {
             match self.admin.export_rows(self.application, table, parameters).await {
                 Err(error) if error.code() == Code::NotFound => self.is_legacy.store(true, Ordering::Relaxed),
@@ -90,7 +90,7 @@ impl<'a> TableReader<'a> {
         let page = self.admin.scan_rows(self.application, table, &parameters).await?;
         let shape = self.shapes().get(table).copied();
         let extend = |Row { key, document }| {
-            let mut row = ExtendedMigrationRow::new(key, Some(document));
+            let mut row = ImportRow::new(key, Some(document));
             row.shape = shape;
             row
         };
@@ -103,7 +103,7 @@ impl<'a> TableReader<'a> {
 
 impl Pages<'_> {
     /// Returns the rows of the next page, or `None` after the last page.
-    pub async fn next(&mut self) -> Result<Option<Vec<ExtendedMigrationRow>>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Vec<ImportRow>>, Error> {
         let Some(mut parameters) = self.next.take() else {
             return Ok(None);
         };

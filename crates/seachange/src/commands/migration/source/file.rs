@@ -6,7 +6,7 @@ use std::io::{Read, Seek};
 
 use anyhow::{anyhow, bail, ensure};
 use bytes::Bytes;
-use client::wire::ExtendedMigrationRow;
+use client::wire::ImportRow;
 use machine::limits::DOCUMENT_BYTES_MAX;
 use serde_json::value::RawValue;
 
@@ -258,7 +258,7 @@ fn keyed_document(content: Vec<u8>, field: &str) -> anyhow::Result<Line> {
     let Some(key) = line::key_of(value) else {
         bail!("the key field {field:?} is neither a string nor a number");
     };
-    let row = ExtendedMigrationRow::new(key, Some(Bytes::from(content)));
+    let row = ImportRow::new(key, Some(Bytes::from(content)));
     Ok(Line::Row { table: None, row })
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::wire::{CollectionRules, ExtendedMigrationRow};
+use client::wire::{CollectionRules, ImportRow};
 
 use super::super::export::documents::{self, CHUNKS, HISTORY};
 use super::Keys;
@@ -88,9 +88,7 @@ impl<'a> Pruner<'a> {
                 uploader.check_stop()?;
                 for row in rows {
                     if range.is_pruned && !present.is_some_and(|present| present.contains(&row.key)) {
-                        uploader
-                            .push(&range.table, ExtendedMigrationRow::new(row.key, None))
-                            .await?;
+                        uploader.push(&range.table, ImportRow::new(row.key, None)).await?;
                     } else if !unused.is_empty()
                         && let Some(file) = documents::file_of(&row)
                     {
@@ -103,9 +101,7 @@ impl<'a> Pruner<'a> {
             let mut pages = self.target.reader.pages(CHUNKS, &documents::chunk_prefix(&upload));
             while let Some(chunks) = pages.next().await? {
                 for chunk in chunks {
-                    uploader
-                        .push(CHUNKS, ExtendedMigrationRow::new(chunk.key, None))
-                        .await?;
+                    uploader.push(CHUNKS, ImportRow::new(chunk.key, None)).await?;
                 }
             }
         }

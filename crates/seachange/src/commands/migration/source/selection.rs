@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use client::wire::{CollectionRules, ExtendedMigrationRow};
+use client::wire::{CollectionRules, ImportRow};
 use machine::limits::KEY_BYTES_MAX;
 
 use super::super::StartArguments;
@@ -89,7 +89,7 @@ impl Contents {
         Ok(contents)
     }
 
-    fn add_file_of(&mut self, table: &str, row: &ExtendedMigrationRow) {
+    fn add_file_of(&mut self, table: &str, row: &ImportRow) {
         let collection = match table {
             CHUNKS => None,
             HISTORY => documents::split_key(&row.key).map(|(collection, _)| collection),
@@ -183,11 +183,7 @@ impl Selection {
     }
 
     /// Returns the target table and the row to write to it, or `None` if the row is not selected.
-    pub fn route(
-        &self,
-        table: Option<String>,
-        mut row: ExtendedMigrationRow,
-    ) -> Option<(String, ExtendedMigrationRow)> {
+    pub fn route(&self, table: Option<String>, mut row: ImportRow) -> Option<(String, ImportRow)> {
         let Some(OneTable { from, to, uploads }) = &self.only else {
             return Some((table?, row));
         };

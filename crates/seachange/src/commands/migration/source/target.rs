@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::wire::{CollectionChanged, CollectionList, CollectionRules, MigrationRequest, MigrationTableSpec};
+use client::wire::{CollectionChanged, CollectionList, CollectionRules, MigrationPlan, MigrationTableSpec};
 use client::{Admin, HttpRequest};
 use environment::Environment;
 use machine::DOCUMENTS;
@@ -74,7 +74,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the plan of the migration that receives the rows.
-    pub fn plan(&self) -> MigrationRequest {
+    pub fn plan(&self) -> MigrationPlan {
         let arguments = self.arguments;
         let mut tables = self.tables.clone();
         if tables.is_empty() {
@@ -91,12 +91,10 @@ impl<'a> Target<'a> {
             undo: None,
             command: arguments.as_command.clone(),
         };
-        MigrationRequest {
-            application: arguments.app.clone(),
-            tables: tables.into_iter().map(spec).collect(),
-            within_ms: arguments.time_limit_ms(),
-            ..MigrationRequest::default()
-        }
+        let mut plan = MigrationPlan::new(Vec::new(), &arguments.app);
+        plan.tables = tables.into_iter().map(spec).collect();
+        plan.within_ms = arguments.time_limit_ms();
+        plan
     }
 }
 

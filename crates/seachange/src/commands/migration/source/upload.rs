@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::wire::{Code, ExtendedMigrationRow, ExtendedMigrationRows, Retry, Stage};
+use client::wire::{Code, ImportBatch, ImportRow, Retry, Stage};
 use client::{Admin, Error};
 use environment::Environment;
 
+use super::super::compat;
 use super::super::export::line::quoted;
 use super::stop::StopSignal;
 use super::target::Target;
@@ -37,7 +38,7 @@ pub(super) struct Uploader<'a> {
     follows: bool,
     /// Whether a node of release 0.2.0 has rejected a batch because of the extended fields.
     is_legacy: bool,
-    batch: ExtendedMigrationRows,
+    batch: ImportBatch,
     batch_bytes: usize,
     sent: u64,
     /// The number of rows whose expiry time could not be passed to a command.
@@ -66,13 +67,13 @@ impl<'a> Uploader<'a> {
             admin: target.admin,
             environment,
             stop,
-            id: target.admin.plan_migration(&plan).await?.change,
+            id: target.admin.start_migration(&plan).await?.change,
             tables: plan.tables.into_iter().map(|table| table.from).collect(),
             shapes: target.reader.shapes(),
             sends_commands: arguments.as_command.is_some(),
             follows: arguments.follow,
             is_legacy: false,
-            batch: ExtendedMigrationRows::default(),
+            batch: ImportBatch::default(),
             batch_bytes: 0,
             sent: 0,
             dropped_expiry_times: 0,
@@ -91,7 +92,7 @@ impl<'a> Uploader<'a> {
     }
 
     /// Adds a row to the batch. Returns whether the row has started a new batch.
-    pub async fn push(&mut self, table: &str, mut row: ExtendedMigrationRow) -> anyhow::Result<bool> {
+    pub async fn push(&mut self, table: &str, mut row: ImportRow) -> anyhow::Result<bool> {
         if self.sends_commands {
             row.shape = None;
             self.dropped_expiry_times += u64::from(row.expires_at_ms.take().is_some());
@@ -168,12 +169,12 @@ impl<'a> Uploader<'a> {
             if self.is_legacy {
                 self.downgrade_batch()?;
             }
-            let error = match self.admin.send_extended_rows(self.id, &self.batch).await {
+            let error = match self.admin.import_rows(self.id, &self.batch).await {
                 Ok(taken) => return taken.stuck.map_or(Ok(()), |reason| Err(stuck(&reason).into())),
                 Err(error) => error,
             };
             let waits = match error.code() {
-                Code::Malformed if !self.is_legacy && error.to_string().contains("unknown field") => {
+                _ if !self.is_legacy && compat::rejects_newer_field(&error) => {
                     self.is_legacy = true;
                     continue;
                 }
@@ -203,7 +204,7 @@ impl<'a> Uploader<'a> {
 
     /// Looks up why the cluster has rejected the batch. Fails if a retry cannot succeed.
     async fn explain_rejection(&self) -> Result<Rejection, CliError> {
-        let all = self.admin.migrations().await.map(|list| list.migrations);
+        let all = self.admin.list_migrations().await.map(|list| list.migrations);
         let Some(record) = all.into_iter().flatten().find(|record| record.id == self.id) else {
             return Ok(Rejection::Stale);
         };

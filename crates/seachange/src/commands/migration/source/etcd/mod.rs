@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::wire::{ExtendedMigrationRow, to_base64};
+use client::wire::{ImportRow, to_base64};
 use environment::Environment;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ pub(super) struct EtcdImport<'a> {
     /// The expiry time of each lease that has been looked up.
     lease_ends: BTreeMap<i64, u64>,
     /// While following, the rows whose keys have a lease. They get their expiry times when following ends.
-    leased_rows: BTreeMap<Bytes, (i64, ExtendedMigrationRow)>,
+    leased_rows: BTreeMap<Bytes, (i64, ImportRow)>,
     leased_keys: Tally,
 }
 
@@ -295,9 +295,7 @@ impl<'a> EtcdImport<'a> {
         }
         self.leased_rows.remove(&key);
         if self.known.remove(&key).is_some_and(|known| known.has_row) {
-            uploader
-                .push(self.table(), ExtendedMigrationRow::new(key, None))
-                .await?;
+            uploader.push(self.table(), ImportRow::new(key, None)).await?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use client::wire::ExtendedMigrationRow;
+use client::wire::ImportRow;
 use machine::DOCUMENTS;
 use machine::limits::{DOCUMENT_BYTES_MAX, KEY_BYTES_MAX};
 use serde_json::Value;
@@ -67,7 +67,7 @@ impl Converter {
     }
 
     /// Returns the row for a pair, or `None` if the pair is skipped.
-    pub fn row(&mut self, pair: &Pair) -> Result<Option<ExtendedMigrationRow>, CliError> {
+    pub fn row(&mut self, pair: &Pair) -> Result<Option<ImportRow>, CliError> {
         let key = self.key(&pair.key);
         let text = std::str::from_utf8(&pair.value).ok();
         let document = match text {
@@ -86,7 +86,7 @@ impl Converter {
             if text.is_none() {
                 self.binary_values.add(&pair.key);
             }
-            return Ok(Some(ExtendedMigrationRow::new(key, Some(document))));
+            return Ok(Some(ImportRow::new(key, Some(document))));
         };
         let name = quoted(&pair.key);
         // A key that equals the prefix is usually a directory marker.
