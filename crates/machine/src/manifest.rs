@@ -1,5 +1,7 @@
 //! The manifest, which declares the commands, tables and streams of an application version.
 
+use std::collections::BTreeMap;
+
 use crate::log::codec::Codec;
 use crate::{Shape, Version, limits, record};
 
@@ -61,8 +63,44 @@ record!(Manifest {
 
 /// The reason why a manifest is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid manifest: {0}")]
-pub struct Error(pub String);
+#[error("invalid manifest: {reason}")]
+pub struct Error {
+    /// The problem and its remedy.
+    pub reason: String,
+    /// A JSON pointer into the manifest as its author wrote it, such as `/tables/0/shape`. It is empty if no single
+    /// declaration is at fault. It is never stored.
+    pub pointer: String,
+}
+
+impl Error {
+    /// Returns an error in the declaration at `pointer`.
+    #[must_use]
+    pub fn new(pointer: impl Into<String>, reason: String) -> Error {
+        Error {
+            reason,
+            pointer: pointer.into(),
+        }
+    }
+}
+
+/// Returns a pointer to each of the declarations that a contract lists separately, but that an author nests under the
+/// `field` of a command, table or stream. `parents` has the pointer to the parent of each declaration.
+pub(crate) fn nested_pointers(
+    parents: impl Iterator<Item = String>,
+    field: &'static str,
+) -> impl Iterator<Item = String> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    parents.map(move |parent| {
+        let count = counts.entry(parent.clone()).or_default();
+        *count += 1;
+        format!("{parent}/{field}/{}", *count - 1)
+    })
+}
+
+/// Returns a pointer to an element of a list. In a JSON pointer, `-` stands for an element that does not exist.
+fn element_pointer(list: &str, position: Option<usize>) -> String {
+    position.map_or_else(|| format!("/{list}/-"), |position| format!("/{list}/{position}"))
+}
 
 /// Returns whether `name` is valid for an application, command, query, table or node: 1 to 64 characters from `a-z
 /// 0-9 - _`, starting with a letter.
@@ -80,83 +118,126 @@ impl Manifest {
     /// # Errors
     /// Returns the first problem found, with advice on how to fix it.
     pub fn check(&self) -> Result<(), Error> {
-        let refuse = |text: String| Err(Error(text));
+        let refuse = |pointer: &str, reason: String| Err(Error::new(pointer, reason));
         if !is_name(&self.application) {
-            return refuse(format!(
-                "invalid application name {:?}: use 1 to {} characters from a-z 0-9 - _, starting with a letter",
-                self.application,
-                limits::NAME_BYTES_MAX
-            ));
+            return refuse(
+                "/application",
+                format!(
+                    "invalid application name {:?}: use 1 to {} characters from a-z 0-9 - _, starting with a letter",
+                    self.application,
+                    limits::NAME_BYTES_MAX
+                ),
+            );
         }
         if self.version.0 == 0 {
-            return refuse("the version must be at least 1".into());
+            return refuse("/version", "the version must be at least 1".into());
         }
         let bytes = self.to_bytes().len();
         if bytes > limits::MANIFEST_BYTES_MAX {
-            return refuse(format!(
-                "its size of {bytes} bytes exceeds the limit of {} bytes",
-                limits::MANIFEST_BYTES_MAX
-            ));
+            return refuse(
+                "",
+                format!(
+                    "its size of {bytes} bytes exceeds the limit of {} bytes",
+                    limits::MANIFEST_BYTES_MAX
+                ),
+            );
         }
         self.check_counts()?;
-        let commands = self.commands.iter().map(|command| &command.name);
-        let tables = self.tables.iter().map(|table| &table.name);
-        for name in commands.chain(&self.queries).chain(tables) {
-            if !is_name(name) {
-                return refuse(format!(
-                    "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
-                ));
+        let [commands, queries, tables, _] = self.names();
+        for (list, names) in [commands, queries, tables] {
+            if let Some((position, name)) = names.iter().enumerate().find(|(_, name)| !is_name(name)) {
+                return refuse(
+                    &format!("/{list}/{position}/name"),
+                    format!("invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"),
+                );
             }
         }
         for command in &self.commands {
             if command.versions.is_empty() || command.versions.contains(&0) {
-                return refuse(format!(
-                    "command {} must list at least one payload version, and versions start at 1",
-                    command.name
-                ));
+                return refuse(
+                    &format!("{}/versions", self.command_pointer(&command.name)),
+                    format!(
+                        "command {} must list at least one payload version, and versions start at 1",
+                        command.name
+                    ),
+                );
             }
         }
         for table in &self.tables {
             if table.shape.0 == 0 || table.converts.contains(&table.shape) || table.converts.contains(&Shape(0)) {
-                return refuse(format!(
-                    "table {}: shapes start at 1, and `converts` must not include the table's own shape",
-                    table.name
-                ));
+                let field = if table.shape.0 == 0 { "shape" } else { "converts" };
+                return refuse(
+                    &format!("{}/{field}", self.table_pointer(&table.name)),
+                    format!(
+                        "table {}: shapes start at 1, and `converts` must not include the table's own shape",
+                        table.name
+                    ),
+                );
             }
         }
+        self.check_streams()
+    }
+
+    fn check_streams(&self) -> Result<(), Error> {
         let prefix = format!("{}.", self.application);
         for stream in &self.streams {
             if !stream.strip_prefix(&prefix).is_some_and(is_name) {
-                return refuse(format!(
-                    "stream {stream:?} must be named {prefix}NAME, so that it cannot collide with another \
+                return Err(Error::new(
+                    format!("{}/name", self.stream_pointer(stream)),
+                    format!(
+                        "stream {stream:?} must be named {prefix}NAME, so that it cannot collide with another \
                      application's streams"
+                    ),
                 ));
             }
         }
         Ok(())
     }
 
-    fn check_counts(&self) -> Result<(), Error> {
-        let lists: [(&str, Vec<&String>); 4] = [
+    fn names(&self) -> [(&'static str, Vec<&String>); 4] {
+        [
             ("commands", self.commands.iter().map(|command| &command.name).collect()),
             ("queries", self.queries.iter().collect()),
             ("tables", self.tables.iter().map(|table| &table.name).collect()),
             ("streams", self.streams.iter().collect()),
-        ];
-        for (what, mut names) in lists {
+        ]
+    }
+
+    fn check_counts(&self) -> Result<(), Error> {
+        for (what, names) in self.names() {
             let count = names.len();
             if count > limits::MANIFEST_ITEMS_MAX {
-                return Err(Error(format!(
-                    "{count} {what} exceed the limit of {}",
-                    limits::MANIFEST_ITEMS_MAX
-                )));
+                return Err(Error::new(
+                    element_pointer(what, Some(limits::MANIFEST_ITEMS_MAX)),
+                    format!("{count} {what} exceed the limit of {}", limits::MANIFEST_ITEMS_MAX),
+                ));
             }
-            names.sort_unstable();
-            if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-                return Err(Error(format!("`{what}` lists {:?} twice", twice[0])));
+            let mut sorted = names.clone();
+            sorted.sort_unstable();
+            if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+                let last = element_pointer(what, names.iter().rposition(|name| *name == twice[0]));
+                return Err(Error::new(
+                    last + "/name",
+                    format!("`{what}` lists {:?} twice", twice[0]),
+                ));
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn command_pointer(&self, name: &str) -> String {
+        element_pointer(
+            "commands",
+            self.commands.iter().position(|command| command.name == name),
+        )
+    }
+
+    pub(crate) fn table_pointer(&self, name: &str) -> String {
+        element_pointer("tables", self.tables.iter().position(|table| table.name == name))
+    }
+
+    pub(crate) fn stream_pointer(&self, name: &str) -> String {
+        element_pointer("streams", self.streams.iter().position(|stream| stream == name))
     }
 
     /// Returns the command called `name`.

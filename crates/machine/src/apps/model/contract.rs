@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::log::codec::Codec;
-use crate::manifest::{Error, is_name};
+use crate::manifest::{Error, is_name, nested_pointers};
 use crate::tables::model::{indexes, json, moves};
 use crate::{
     DeclaredDifference, Digest, EventContract, Feature, Manifest, TableIndex, TableMove, Version, limits, record,
@@ -140,6 +140,28 @@ impl Contract {
         upcasts.chain(self.events.programs()).chain(conditions).chain(moves)
     }
 
+    /// Returns a [pointer](Error::pointer) to each of [`Contract::programs`], in the same order.
+    pub fn program_pointers(&self, manifest: &Manifest) -> impl Iterator<Item = String> {
+        let casts = self
+            .upcast_pointers(manifest)
+            .chain(self.events.downcast_pointers(manifest));
+        let conditions = self
+            .differences
+            .iter()
+            .enumerate()
+            .filter(|(_, declared)| declared.program().is_some())
+            .map(|(position, _)| format!("/expected_differences/{position}/when"));
+        let moves = self.moves.iter().zip(TableMove::pointers(&self.moves));
+        let moves =
+            moves.flat_map(|(one, pointer)| one.program_fields().map(move |field| format!("{pointer}/{field}")));
+        casts.map(|cast| cast + "/program").chain(conditions).chain(moves)
+    }
+
+    fn upcast_pointers(&self, manifest: &Manifest) -> impl Iterator<Item = String> {
+        let commands = self.upcasts.iter().map(|cast| manifest.command_pointer(&cast.command));
+        nested_pointers(commands, "upcasts")
+    }
+
     /// Returns the chain of upcasts from `version` to a payload version that the manifest accepts, or `None` if there
     /// is no such chain.
     #[must_use]
@@ -165,54 +187,45 @@ impl Contract {
     /// # Errors
     /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
-        // Do not count an empty list's length byte, so that older contracts have the same size as before.
-        fn optional_bytes<T: Codec>(list: &Vec<T>) -> usize {
-            if list.is_empty() { 0 } else { list.to_bytes().len() }
-        }
-        let bytes = self.of_commands().to_bytes().len()
-            + self.events.to_bytes().len()
-            + self.schemas.to_bytes().len()
-            + optional_bytes(&self.differences)
-            + optional_bytes(&self.indexes)
-            + optional_bytes(&self.moves)
-            + self.config.len();
-        if bytes > limits::CONTRACT_BYTES_MAX {
-            return Err(Error(format!(
-                "its programs and schemas total {bytes} bytes, which exceeds the limit of {} bytes",
-                limits::CONTRACT_BYTES_MAX
-            )));
-        }
-        let count = self.upcasts.len().max(self.schemas.len());
-        if count > limits::MANIFEST_ITEMS_MAX {
-            let max = limits::MANIFEST_ITEMS_MAX;
-            return Err(Error(format!("{count} upcasts or schemas exceed the limit of {max}")));
-        }
-        if let Some(declared) = self.differences.iter().find(|declared| declared.is_blank()) {
+        self.check_size()?;
+        if let Some((position, declared)) = self
+            .differences
+            .iter()
+            .enumerate()
+            .find(|(_, declared)| declared.is_blank())
+        {
             let at = &declared.at;
-            return Err(Error(format!(
-                "the condition of the expected difference {at} is empty: omit `when` to always expect the difference"
-            )));
+            return Err(Error::new(
+                format!("/expected_differences/{position}/when"),
+                format!(
+                    "the condition of the expected difference {at} is empty: omit `when` to always expect the difference"
+                ),
+            ));
         }
-        if let Some((what, _)) = self.programs().find(|(_, program)| program.trim().is_empty()) {
-            return Err(Error(format!(
-                "{what} has no program: provide a jq program, or `.` to leave the input unchanged"
-            )));
+        let mut programs = self.programs().zip(self.program_pointers(manifest));
+        if let Some(((what, _), pointer)) = programs.find(|((_, program), _)| program.trim().is_empty()) {
+            return Err(Error::new(
+                pointer,
+                format!("{what} has no program: provide a jq program, or `.` to leave the input unchanged"),
+            ));
         }
-        self.upcasts
-            .iter()
-            .try_for_each(|cast| self.check_upcast(manifest, cast))?;
-        self.schemas
-            .iter()
-            .try_for_each(|schema| self.check_schema(manifest, schema))?;
+        for (cast, pointer) in self.upcasts.iter().zip(self.upcast_pointers(manifest)) {
+            self.check_upcast(manifest, cast, &pointer)?;
+        }
+        let commands = self.schemas.iter().map(|it| manifest.command_pointer(&it.command));
+        for (schema, pointer) in self.schemas.iter().zip(nested_pointers(commands, "schemas")) {
+            self.check_schema(manifest, schema, &pointer)?;
+        }
         self.check_differences()?;
         self.check_endpoints()?;
         if let Some(name) = self.internal.iter().find(|name| manifest.command(name).is_none()) {
-            return Err(Error(format!(
-                "internal command {name:?} is not listed under `commands`"
-            )));
+            return Err(Error::new(
+                "/commands",
+                format!("internal command {name:?} is not listed under `commands`"),
+            ));
         }
         if !self.config.is_empty() && !json::is_object(self.config.as_bytes()) {
-            return Err(Error("its configuration must be a JSON object".into()));
+            return Err(Error::new("/config", "its configuration must be a JSON object".into()));
         }
         indexes::check(&self.indexes, manifest)?;
         moves::check(&self.moves, manifest)?;
@@ -226,12 +239,45 @@ impl Contract {
         schemas.find(|schema| schema.command == command && schema.version == version)
     }
 
-    fn check_schema(&self, manifest: &Manifest, schema: &CommandSchema) -> Result<(), Error> {
+    fn check_size(&self) -> Result<(), Error> {
+        // Do not count an empty list's length byte, so that older contracts have the same size as before.
+        fn optional_bytes<T: Codec>(list: &Vec<T>) -> usize {
+            if list.is_empty() { 0 } else { list.to_bytes().len() }
+        }
+        let bytes = self.of_commands().to_bytes().len()
+            + self.events.to_bytes().len()
+            + self.schemas.to_bytes().len()
+            + optional_bytes(&self.differences)
+            + optional_bytes(&self.indexes)
+            + optional_bytes(&self.moves)
+            + self.config.len();
+        if bytes > limits::CONTRACT_BYTES_MAX {
+            return Err(Error::new(
+                "",
+                format!(
+                    "its programs and schemas total {bytes} bytes, which exceeds the limit of {} bytes",
+                    limits::CONTRACT_BYTES_MAX
+                ),
+            ));
+        }
+        let count = self.upcasts.len().max(self.schemas.len());
+        if count > limits::MANIFEST_ITEMS_MAX {
+            let max = limits::MANIFEST_ITEMS_MAX;
+            return Err(Error::new(
+                "/commands",
+                format!("{count} upcasts or schemas exceed the limit of {max}"),
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_schema(&self, manifest: &Manifest, schema: &CommandSchema, pointer: &str) -> Result<(), Error> {
         let CommandSchema { command, version, .. } = schema;
         let refuse = |reason: &str| {
-            Err(Error(format!(
-                "the schema of version {version} of command {command}: {reason}"
-            )))
+            Err(Error::new(
+                pointer,
+                format!("the schema of version {version} of command {command}: {reason}"),
+            ))
         };
         if self.upcasts_of(manifest, command, *version).is_none() {
             return refuse("that version is not accepted, either directly or through an upcast");
@@ -246,13 +292,19 @@ impl Contract {
     fn check_endpoints(&self) -> Result<(), Error> {
         let (count, max) = (self.endpoints.len(), limits::MANIFEST_ITEMS_MAX);
         if count > max {
-            return Err(Error(format!("{count} endpoints exceed the limit of {max}")));
+            return Err(Error::new(
+                "/endpoints",
+                format!("{count} endpoints exceed the limit of {max}"),
+            ));
         }
         match self.endpoints.iter().find(|name| !is_name(name)) {
-            Some(name) => Err(Error(format!(
-                "invalid endpoint name {name:?}: use characters from a-z 0-9 - _, starting with a letter. The nodes' \
+            Some(name) => Err(Error::new(
+                "/endpoints",
+                format!(
+                    "invalid endpoint name {name:?}: use characters from a-z 0-9 - _, starting with a letter. The nodes' \
                  configuration has the endpoint's URL"
-            ))),
+                ),
+            )),
             None => Ok(()),
         }
     }
@@ -260,17 +312,28 @@ impl Contract {
     fn check_differences(&self) -> Result<(), Error> {
         let (count, max) = (self.differences.len(), limits::EXPECTED_MAX);
         if count > max {
-            return Err(Error(format!("{count} expected differences exceed the limit of {max}")));
+            return Err(Error::new(
+                format!("/expected_differences/{max}"),
+                format!("{count} expected differences exceed the limit of {max}"),
+            ));
         }
-        match self.differences.iter().find(|declared| !declared.at.is_valid()) {
-            Some(declared) => Err(Error(format!("{} is not a valid expected difference", declared.at))),
+        match self
+            .differences
+            .iter()
+            .enumerate()
+            .find(|(_, declared)| !declared.at.is_valid())
+        {
+            Some((position, declared)) => Err(Error::new(
+                format!("/expected_differences/{position}/at"),
+                format!("{} is not a valid expected difference", declared.at),
+            )),
             None => Ok(()),
         }
     }
 
-    fn check_upcast(&self, manifest: &Manifest, cast: &Upcast) -> Result<(), Error> {
+    fn check_upcast(&self, manifest: &Manifest, cast: &Upcast, pointer: &str) -> Result<(), Error> {
         let Upcast { command, from, to, .. } = cast;
-        let refuse = |reason: String| Err(Error(format!("{}: {reason}", cast.describe())));
+        let refuse = |reason: String| Err(Error::new(pointer, format!("{}: {reason}", cast.describe())));
         let Some(spec) = manifest.command(command) else {
             return refuse("the command is not listed under `commands`".to_owned());
         };
@@ -353,7 +416,7 @@ mod tests {
                 ..Contract::default()
             }
         };
-        let check = |contract: Contract| contract.check(&manifest(&[1])).map_err(|error| error.0);
+        let check = |contract: Contract| contract.check(&manifest(&[1])).map_err(|error| error.reason);
         let at: Expected = "reply:transfer/fee".parse().unwrap();
         assert_eq!(check(with(limits::EXPECTED_MAX, &at, ".new == 1")), Ok(()));
         let many = check(with(limits::EXPECTED_MAX + 1, &at, ""));
@@ -384,7 +447,12 @@ mod tests {
 
     #[test]
     fn contract_is_validated_against_manifest() {
-        let refusal = |casts: &[(u16, u16)]| contract(casts).check(&manifest(&[2, 4])).err().map(|error| error.0);
+        let refusal = |casts: &[(u16, u16)]| {
+            contract(casts)
+                .check(&manifest(&[2, 4]))
+                .err()
+                .map(|error| error.reason)
+        };
         let message = |casts: &[(u16, u16)], what: &str| {
             let report = refusal(casts);
             assert!(
@@ -404,20 +472,20 @@ mod tests {
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("`commands`"))
+                .is_err_and(|error| error.reason.contains("`commands`"))
         );
         other = contract(&[(1, 2)]);
         other.upcasts[0].program = " ".into();
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("no program"))
+                .is_err_and(|error| error.reason.contains("no program"))
         );
         other.upcasts[0].program = "x".repeat(limits::CONTRACT_BYTES_MAX);
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains(&format!("{} bytes", limits::CONTRACT_BYTES_MAX)))
+                .is_err_and(|error| error.reason.contains(&format!("{} bytes", limits::CONTRACT_BYTES_MAX)))
         );
         let schema = |version| CommandSchema {
             command: "transfer".into(),
@@ -431,7 +499,7 @@ mod tests {
                 schemas,
                 ..contract(&[(1, 2)])
             };
-            contract.check(&manifest(&[2])).map_err(|error| error.0)
+            contract.check(&manifest(&[2])).map_err(|error| error.reason)
         };
         assert_eq!(with(&[1, 2]), Ok(()));
         assert!(with(&[3]).is_err_and(|reason| reason.contains("is not accepted")));
@@ -449,7 +517,7 @@ mod tests {
         assert!(
             contract(&long)
                 .check(&accepted)
-                .is_err_and(|error| error.0.contains("requires a chain"))
+                .is_err_and(|error| error.reason.contains("requires a chain"))
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::manifest::Error;
+use crate::manifest::{Error, nested_pointers};
 use crate::{EVENT_VERSION_FIRST, Manifest, limits, record};
 
 /// A version's declarations about the events that it emits.
@@ -79,28 +79,39 @@ impl EventContract {
         let count = self.versions.len().max(self.downcasts.len());
         if count > limits::MANIFEST_ITEMS_MAX {
             let max = limits::MANIFEST_ITEMS_MAX;
-            return Err(Error(format!(
-                "{count} event versions or downcasts exceed the limit of {max}"
-            )));
+            return Err(Error::new(
+                "/streams",
+                format!("{count} event versions or downcasts exceed the limit of {max}"),
+            ));
         }
         for (stream, version) in &self.versions {
             if !manifest.streams.contains(stream) {
-                return Err(Error(format!(
-                    "an event version is declared for {stream}, which is not listed under `streams`"
-                )));
+                return Err(Error::new(
+                    "/streams",
+                    format!("an event version is declared for {stream}, which is not listed under `streams`"),
+                ));
             }
             if *version == 0 {
-                return Err(Error(format!("the event version of {stream} must be at least 1")));
+                return Err(Error::new(
+                    manifest.stream_pointer(stream) + "/event_version",
+                    format!("the event version of {stream} must be at least 1"),
+                ));
             }
         }
         self.downcasts
             .iter()
-            .try_for_each(|cast| self.check_downcast(manifest, cast))
+            .zip(self.downcast_pointers(manifest))
+            .try_for_each(|(cast, pointer)| self.check_downcast(manifest, cast, &pointer))
     }
 
-    fn check_downcast(&self, manifest: &Manifest, cast: &Downcast) -> Result<(), Error> {
+    pub(crate) fn downcast_pointers(&self, manifest: &Manifest) -> impl Iterator<Item = String> {
+        let streams = self.downcasts.iter().map(|cast| manifest.stream_pointer(&cast.stream));
+        nested_pointers(streams, "downcasts")
+    }
+
+    fn check_downcast(&self, manifest: &Manifest, cast: &Downcast, pointer: &str) -> Result<(), Error> {
         let Downcast { stream, from, to, .. } = cast;
-        let refuse = |reason: String| Err(Error(format!("{}: {reason}", cast.describe())));
+        let refuse = |reason: String| Err(Error::new(pointer, format!("{}: {reason}", cast.describe())));
         if !manifest.streams.contains(stream) {
             return refuse("the stream is not listed under `streams`".to_owned());
         }
@@ -196,7 +207,7 @@ mod tests {
         let message = |contract: &EventContract, what: &str| {
             let report = contract.check(&manifest());
             assert!(
-                report.as_ref().is_err_and(|report| report.0.contains(what)),
+                report.as_ref().is_err_and(|report| report.reason.contains(what)),
                 "{what}: {report:?}"
             );
         };

@@ -391,7 +391,7 @@ fn indexes_require_level_2() {
 #[test]
 fn invalid_index_declarations_are_rejected() {
     let check = |indexes: &[TableIndex]| {
-        crate::tables::model::indexes::check(indexes, &Run::manifest(1, 1, &[])).map_err(|error| error.0)
+        crate::tables::model::indexes::check(indexes, &Run::manifest(1, 1, &[])).map_err(|error| error.reason)
     };
     let good = index("owner", "/owner", false);
     assert_eq!(check(std::slice::from_ref(&good)), Ok(()));

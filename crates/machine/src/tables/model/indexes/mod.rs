@@ -12,7 +12,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::manifest::{Error, is_name};
+use crate::manifest::{Error, is_name, nested_pointers};
 use crate::{ChangeId, Manifest, Shape, TableId, TimeMs, limits, record};
 
 /// An index declaration of a version.
@@ -181,9 +181,15 @@ impl Indexes {
 /// Returns the first problem found, with advice on how to fix it.
 pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), Error> {
     let mut of_table = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for index in indexes {
+    let tables = indexes.iter().map(|index| manifest.table_pointer(&index.table));
+    for (index, pointer) in indexes.iter().zip(nested_pointers(tables, "indexes")) {
         let (name, table) = (&index.name, &index.table);
-        let refuse = |reason: String| Err(Error(format!("index {name:?} of table {table}: {reason}")));
+        let refuse = |reason: String| {
+            Err(Error::new(
+                &pointer,
+                format!("index {name:?} of table {table}: {reason}"),
+            ))
+        };
         if !is_name(&index.name) {
             return refuse("invalid name: use characters from a-z 0-9 - _, starting with a letter".into());
         }

@@ -387,6 +387,29 @@ impl TableMove {
         })
     }
 
+    /// Returns the manifest field of each of [`TableMove::programs`].
+    pub(crate) fn program_fields(&self) -> impl Iterator<Item = &'static str> {
+        let fields = [
+            ("key", &self.forward.key),
+            ("document", &self.forward.document),
+            ("back_key", &self.back.key),
+            ("back", &self.back.document),
+        ];
+        fields
+            .into_iter()
+            .filter_map(|(field, program)| jq(program).map(|_| field))
+    }
+
+    /// Returns a pointer to the declaration of each of a contract's moves. The implicit move of a table's remaining
+    /// fields belongs to the declared move that follows it.
+    pub fn pointers(moves: &[TableMove]) -> impl Iterator<Item = String> {
+        moves.iter().scan(0, |position, one| {
+            let pointer = format!("/moves/{position}");
+            *position += usize::from(!matches!(one.forward.document, Some(MoveProgram::Keep { .. })));
+            Some(pointer)
+        })
+    }
+
     /// Returns a description of what the move lacks to be reversible, or `None` if it is reversible.
     pub(crate) fn missing_reverse(&self, due: &[&TableMove]) -> Option<&'static str> {
         let others = due.iter().filter(|other| other.to == self.to);
@@ -419,12 +442,20 @@ fn jq(program: &Option<MoveProgram>) -> Option<&str> {
 pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Error> {
     if moves.len() > limits::MOVES_MAX {
         let max = limits::MOVES_MAX;
-        return Err(Error(format!("{} moves exceed the limit of {max}", moves.len())));
+        return Err(Error::new(
+            "/moves",
+            format!("{} moves exceed the limit of {max}", moves.len()),
+        ));
     }
     let mut seen = BTreeSet::new();
-    for one in moves {
+    for (one, pointer) in moves.iter().zip(TableMove::pointers(moves)) {
         let TableMove { from, to, since, .. } = one;
-        let refuse = |reason: String| Err(Error(format!("the move from table {from} to table {to}: {reason}")));
+        let refuse = |reason: String| {
+            Err(Error::new(
+                &pointer,
+                format!("the move from table {from} to table {to}: {reason}"),
+            ))
+        };
         if manifest.table(to).is_none() {
             return refuse(format!("version {} has no table {to}", manifest.version));
         }
