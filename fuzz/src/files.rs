@@ -23,7 +23,7 @@ fn file(bytes: &[u8]) -> NamedTempFile {
 
 /// Parses and validates a manifest, as planning a change does.
 pub fn manifests(bytes: &[u8]) {
-    if let Ok(manifest) = client::wire::Manifest::from_toml(&String::from_utf8_lossy(bytes)) {
+    if let Ok(manifest) = client::wire::AppManifest::from_toml(&String::from_utf8_lossy(bytes)) {
         let _ = edge::read_contract(&manifest);
         let _ = edge::read_manifest(manifest).check();
     }

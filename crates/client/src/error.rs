@@ -43,6 +43,23 @@ impl Error {
         }
     }
 
+    /// Returns the code of the last response, or `None` if no node responded. Unlike [`Error::code`], it shows why a
+    /// command was retried until its deadline.
+    #[must_use]
+    pub fn response_code(&self) -> Option<Code> {
+        match self {
+            Error::Problem(problem) => Some(problem.code),
+            Error::Unavailable(cause) => Code::from_name(cause.strip_suffix(')')?.rsplit_once(" (")?.1),
+            Error::OutcomeUnknown(_) | Error::Unreadable { .. } | Error::Invalid(_) => None,
+        }
+    }
+
+    /// Appends a response's code to its message, for [`Error::response_code`]. The released variant
+    /// [`Error::Unavailable`] cannot gain a field for it.
+    pub(crate) fn describe_response(code: Code, detail: &str) -> String {
+        format!("{detail} ({code})")
+    }
+
     /// Returns whether the request may have taken effect despite the error.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
@@ -58,5 +75,35 @@ impl Error {
                 Problem::new(self.code(), self.to_string())
             }
         }
+    }
+}
+
+/// An [`Error`], with the fields of the node's [`ErrorBody`](crate::wire::ErrorBody) that identify its cause. Releases
+/// up to 0.3.0 do not send them.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct RequestError {
+    /// The error's kind, code and message.
+    pub error: Error,
+    /// A machine-readable cause that is more specific than the error's code.
+    pub reason: Option<String>,
+    /// A JSON pointer to the invalid part of the request body.
+    pub pointer: Option<String>,
+}
+
+impl From<Error> for RequestError {
+    fn from(error: Error) -> Self {
+        RequestError {
+            error,
+            reason: None,
+            pointer: None,
+        }
+    }
+}
+
+impl From<RequestError> for Error {
+    fn from(failed: RequestError) -> Self {
+        failed.error
     }
 }

@@ -34,7 +34,7 @@ pub use client::{Client, Command, KeyedOutcome, Traced};
 #[cfg(feature = "tls")]
 pub use connector::Connector;
 pub use counters::{Counts, Recovery};
-pub use error::Error;
+pub use error::{Error, RequestError};
 pub use feeds::{ChangeWatch, Events, RowChanges, Watch};
 pub use http::{Http, HttpRequest, HttpResponse, Lines, ResponseStart, RetryPolicy, escape};
 pub use options::Options;

@@ -1,22 +1,39 @@
 //! The mapping from cluster errors to public API error codes, shared by HTTP and the binary protocol.
 
-use client::wire::{BatchAnswer, BatchOutcome, Code, Problem};
-use machine::{Decision, Failure, FailureCode, Index, Offset, ReadError, SubmitError};
+use client::wire::{BatchAnswer, BatchOutcome, Code, ErrorBody, Problem};
+use machine::{Cause, Decision, Failure, FailureCode, Index, Offset, ReadError, SubmitError};
 
 /// An error response. The problem is boxed because it is much larger than the `Ok` value of most results.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.detail)]
-pub(crate) struct ApiError(pub Box<Problem>);
+pub(crate) struct ApiError(pub Box<ErrorBody>);
 
 impl ApiError {
     /// Creates an error. `detail` should state what failed, why, and what to do.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
-        ApiError(Box::new(Problem::new(code, detail)))
+        ApiError(Box::new(Problem::new(code, detail).into()))
     }
 
     /// Creates an error for a request that could not be parsed.
     pub fn malformed(detail: impl Into<String>) -> Self {
         ApiError::new(Code::Malformed, detail)
+    }
+
+    /// Adds a machine-readable cause that is more specific than the code.
+    pub fn with_reason(mut self, reason: &str) -> Self {
+        self.0.reason = Some(reason.to_owned());
+        self
+    }
+
+    /// Adds a JSON pointer to the invalid part of the request body.
+    pub fn with_pointer(mut self, pointer: Option<String>) -> Self {
+        self.0.pointer = pointer;
+        self
+    }
+
+    /// Adds a pointer to the invalid declaration in the manifest of a plan.
+    pub fn in_manifest(self, declaration: &str) -> Self {
+        self.with_pointer(Some(manifest_pointer(declaration)))
     }
 
     /// Adds the leader's HTTP address.
@@ -56,6 +73,11 @@ impl ApiError {
             detail: self.0.detail.clone(),
         }
     }
+}
+
+/// Converts a pointer into a manifest to a pointer into the plan that contains it.
+pub(crate) fn manifest_pointer(declaration: &str) -> String {
+    format!("/manifest{declaration}")
 }
 
 impl From<SubmitError> for ApiError {
@@ -169,7 +191,11 @@ impl From<ReadError> for ApiError {
 
 /// Converts the failure of a command in the entry at `index`.
 pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
-    ApiError::new(from_failure_code(failure.code()), failure.message()).at(index)
+    let error = ApiError::new(from_failure_code(failure.code()), failure.message()).at(index);
+    if matches!(failure, Failure::Structured(cause) if matches!(**cause, Cause::UndeclaredTable { .. })) {
+        return error.with_reason(ErrorBody::UNDECLARED_TABLE);
+    }
+    error
 }
 
 /// Returns the error for a session that has expired or no longer retains the sequence number.
@@ -193,7 +219,7 @@ pub(crate) fn from_rejection(code: &str, reason: &str) -> ApiError {
             None => Code::ChangeRefused,
         },
     };
-    ApiError::new(general, format!("{reason} ({code})"))
+    ApiError::new(general, format!("{reason} ({code})")).with_reason(code)
 }
 
 /// Returns the error for a decision that does not match the proposed entry, which indicates a bug in the node.

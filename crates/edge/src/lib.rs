@@ -17,6 +17,7 @@ mod blobs;
 mod calls;
 mod cluster;
 mod codes;
+mod compat;
 mod console;
 mod documents;
 mod frames;
@@ -37,7 +38,6 @@ mod tables;
 mod telemetry;
 mod wording;
 
-pub use apps::convert::ContractError;
 pub use assemble::{Edge, EdgeOptions, KafkaListener, KafkaPort};
 pub use authenticator::AuthOptions;
 pub use limits::Limits;
@@ -53,7 +53,7 @@ pub fn openapi() -> bytes::Bytes {
 
 /// Converts a manifest from the public API's type to the log's type. The state machine validates it.
 #[must_use]
-pub fn read_manifest(manifest: client::wire::Manifest) -> machine::Manifest {
+pub fn read_manifest(manifest: client::wire::AppManifest) -> machine::Manifest {
     apps::read_manifest(manifest)
 }
 
@@ -62,14 +62,20 @@ pub fn read_manifest(manifest: client::wire::Manifest) -> machine::Manifest {
 ///
 /// # Errors
 /// Returns the part that cannot be parsed.
-pub fn read_contract(manifest: &client::wire::Manifest) -> Result<Option<machine::Contract>, ContractError> {
+pub fn read_contract(
+    manifest: &client::wire::AppManifest,
+) -> Result<Option<machine::Contract>, machine::manifest::Error> {
     apps::read_contract(manifest)
 }
 
 /// Converts the results of compiling a manifest's programs into dry-run checks.
 #[must_use]
-pub fn show_programs(compiled: CompiledPrograms) -> Vec<client::wire::Check> {
-    apps::programs::show(compiled)
+pub fn show_programs(
+    compiled: CompiledPrograms,
+    manifest: &machine::Manifest,
+    contract: &machine::Contract,
+) -> Vec<client::wire::PlanCheck> {
+    apps::programs::show(compiled, manifest, contract)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use client::wire::{
-    AnyChange, CodeSource, IndexSpec, Manifest, MigrationRequest, ModuleStored, MoveSpec, PlanRequest,
+    AnyChange, AppManifest, ChangePlan, CodeSource, IndexSpec, MigrationRequest, ModuleStored, MoveDeclaration,
     RehearsalRequest, Stage, TakeoverRequest,
 };
 use client::{Admin, Client, Error, Options};
@@ -134,12 +134,9 @@ fn ledger_4() -> anyhow::Result<Package> {
 fn ledger_5() -> anyhow::Result<Package> {
     let mut package = ledger_2()?;
     package.manifest.version = 5;
-    package.manifest.moves.push(MoveSpec {
-        from: "accounts".to_owned(),
-        to: "accounts".to_owned(),
-        fields: ["first", "last", "balance"].map(str::to_owned).to_vec(),
-        ..MoveSpec::default()
-    });
+    let mut moved = MoveDeclaration::new("accounts", "accounts");
+    moved.fields = ["first", "last", "balance"].map(str::to_owned).to_vec();
+    package.manifest.moves.push(moved);
     Ok(package)
 }
 
@@ -277,20 +274,10 @@ impl Operator {
         }
         let path = format!("/v1/modules/{digest}");
         let stored = self.admin.http().put_bytes::<ModuleStored>(&path, other).await;
-        let plan = PlanRequest {
-            manifest,
-            code: CodeSource::module(digest),
-            finalize: false,
-            confirm_within_ms: None,
-            revert_on_trap: None,
-            refusals_max: None,
-            allow_breaking: None,
-            rehearse: None,
-            verify_data: false,
-        };
-        let planned = self.admin.plan_change(&plan).await;
+        let plan = ChangePlan::new(manifest, CodeSource::module(digest));
+        let planned = self.admin.plan(&plan).await;
         match (stored, planned) {
-            (Err(stored), Err(planned)) => Ok([stored.code().name(), planned.code().name()]),
+            (Err(stored), Err(planned)) => Ok([stored.code().name(), planned.error.code().name()]),
             (Ok(_), _) => anyhow::bail!("a module was accepted under the digest of a different module"),
             (_, Ok(planned)) => anyhow::bail!("change {} was planned without a module", planned.change),
         }
@@ -303,7 +290,7 @@ impl Operator {
     /// Fails if the application cannot be installed, or if the command is applied.
     pub async fn poison(&self) -> anyhow::Result<&'static str> {
         if self.admin.app("poison").await.is_err() {
-            let manifest = Manifest::from_toml(POISON)?;
+            let manifest = AppManifest::from_toml(POISON)?;
             let code = PackagedCode::Native;
             let change = Package::new(manifest, code)
                 .plan(&self.admin, &PlanOptions::FINALIZE)

@@ -2,13 +2,14 @@ mod access;
 mod admission;
 mod backup;
 mod calls;
+mod compat;
 mod health;
 mod import;
-mod internal_commands;
 mod journal;
 mod lineage;
 mod migration;
 mod peer;
+mod plans;
 mod records;
 mod takeover_dry_run;
 mod timers;
@@ -23,15 +24,14 @@ use sha2::{Digest as _, Sha256};
 use crate::feeds::{ChangeWatch, Events, RowChanges, Watch};
 use crate::http::{Http, HttpRequest, RetryPolicy, escape, query_string};
 use crate::wire::{
-    AnyChangeList, ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, Blob, ChangeList,
-    ChangeRecord, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
-    ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, DryRun, ErrorInfo,
-    FeedSwitched, Health, IndexRowsParameters, LevelDecided, LevelInfo, MemberList, MemberRequest, MemberUpdated,
-    MembersDryRun, MembersRequest, ModuleStored, PinRequest, PlanRequest, Planned, QueryReply, RaiseRequest,
-    RemovalRequest, RowAnswer, RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest,
-    SkipDecided, SkipRequest, SkippedList, SnapshotRecord, Status, StepRequest, StepTaken, StreamList, StreamTrimmed,
-    TRACE_HEADER, TableList, TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord,
-    WithoutRequest,
+    ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, Blob, ChangeList, ChangeRecord,
+    ChangeSummaryList, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
+    ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, ErrorInfo, FeedSwitched,
+    Health, IndexRowsParameters, LevelDecided, LevelInfo, MemberList, MemberRequest, MemberUpdated, MembersDryRun,
+    MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest, RemovalRequest, RowAnswer,
+    RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest, SkipDecided, SkipRequest,
+    SkippedList, SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER, TableList,
+    TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
 };
 use crate::{Error, Options};
 
@@ -79,19 +79,11 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn status(&self) -> Result<Status, Error> {
-        let status: Status = self.http.get_json("/v1/status").await?;
+    pub async fn node_status(&self) -> Result<NodeStatus, Error> {
+        let status: NodeStatus = self.http.get_json("/v1/status").await?;
         let addresses = status.members.iter().map(|member| member.http_address.clone());
         self.http.learn(&addresses.collect::<Vec<_>>());
         Ok(status)
-    }
-
-    /// Returns [`Admin::status`] together with the node's timer backlog.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn status_details(&self) -> Result<crate::wire::StatusDetails, Error> {
-        self.http.get_json("/v1/status").await
     }
 
     /// Checks that a node is ready to serve.
@@ -370,14 +362,6 @@ impl Admin {
         Ok(String::from_utf8_lossy(&response.body).into_owned())
     }
 
-    /// Plans a change.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn plan_change(&self, plan: &PlanRequest) -> Result<Planned, Error> {
-        self.http.post_json("/v1/changes", plan).await
-    }
-
     /// Pauses or resumes the conversion of an application's rows, or sets its rate.
     ///
     /// # Errors
@@ -419,19 +403,11 @@ impl Admin {
         self.http.call(HttpRequest::post(path, "")).await
     }
 
-    /// Returns the effects that a plan would have, without writing anything.
-    ///
-    /// # Errors
-    /// See [`Http::send`].
-    pub async fn dry_run(&self, plan: &PlanRequest) -> Result<DryRun, Error> {
-        self.http.post_idempotent("/v1/changes/dry-run", plan).await
-    }
-
     /// Lists changes of every kind, with their common fields. A node of the first release has only application changes.
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn all_changes(&self) -> Result<AnyChangeList, Error> {
+    pub async fn change_summaries(&self) -> Result<ChangeSummaryList, Error> {
         self.http.get_json("/v1/changes/all").await
     }
 

@@ -65,7 +65,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
         C::SplitBrain => Critical,
         C::ClusterPaused | C::BackupLagging | C::BackupGap | C::TieringFailing => Warning,
-        C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed => Warning,
+        C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed | C::TaskFailing => Warning,
         C::BackupRetrying => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
         C::RevertUnavailable | C::FinalizeIncomplete => Warning,
@@ -128,6 +128,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::TieringFailing => "see the section on failures in docs/guides/tiered-storage.md",
         C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
+        C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

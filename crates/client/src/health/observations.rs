@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use super::Scrape;
-use crate::wire::{
-    BackupStatus, ChangeRecord, FailedTimers, Member, NodeProblem, Readiness, Status, StatusDetails, TimerBacklog,
-};
+use crate::wire::{BackupStatus, ChangeRecord, FailedTimers, Member, NodeStatus, Readiness, TimerBacklog};
 
 /// The responses of a cluster's members.
 #[derive(Debug, Clone)]
 pub struct Observations {
     /// The status from which the member list was taken.
-    pub first: Status,
+    pub first: NodeStatus,
     /// One observation per member, in the order of `first.members`.
     pub members: Vec<MemberObservation>,
     /// An earlier observation of each member, and the interval since then, if the metrics were sampled.
@@ -34,11 +32,7 @@ pub struct Observations {
 #[derive(Debug, Clone)]
 pub struct MemberObservation {
     /// The response to `GET /v1/status`.
-    pub status: Result<Status, Unreachable>,
-    /// The codes of the status's `troubles`. Releases up to 0.2.0 send none.
-    pub problems: Vec<NodeProblem>,
-    /// The status's `notices`. Releases up to 0.2.0 send none.
-    pub notices: Vec<NodeProblem>,
+    pub status: Result<NodeStatus, Unreachable>,
     /// The response to `GET /readyz`, if there was one.
     pub readiness: Option<Readiness>,
     /// The response to `GET /metrics`, if it was requested and received.
@@ -48,11 +42,9 @@ pub struct MemberObservation {
 impl MemberObservation {
     /// Returns an observation that consists only of a status and a readiness check.
     #[must_use]
-    pub fn new(status: Status, readiness: Option<Readiness>) -> MemberObservation {
+    pub fn new(status: NodeStatus, readiness: Option<Readiness>) -> MemberObservation {
         MemberObservation {
             status: Ok(status),
-            problems: Vec::new(),
-            notices: Vec::new(),
             readiness,
             metrics: None,
         }
@@ -81,7 +73,7 @@ pub enum Unreachable {
 impl Observations {
     /// Returns observations without changes or timers.
     #[must_use]
-    pub fn new(first: Status, members: Vec<MemberObservation>) -> Observations {
+    pub fn new(first: NodeStatus, members: Vec<MemberObservation>) -> Observations {
         Observations {
             first,
             members,
@@ -96,25 +88,25 @@ impl Observations {
     }
 
     /// Records the leader's response to `GET /v1/status?failed_timers=true`, or that there was none.
-    pub fn set_timers(&mut self, details: Option<StatusDetails>) {
-        (self.backup, self.paused) = details
+    pub fn set_timers(&mut self, status: Option<NodeStatus>) {
+        (self.backup, self.paused) = status
             .as_ref()
             .map(|it| (it.backup.clone(), it.paused))
             .unwrap_or_default();
-        let timers = details.map(|details| (details.timer_backlog, details.failed_timers));
+        let timers = status.map(|status| (status.timer_backlog, status.failed_timers));
         (self.timer_backlog, self.failed_timers) = timers.unwrap_or_default();
     }
 
     /// Returns the statuses of the members that responded, followed by `first`.
-    pub fn statuses(&self) -> impl Iterator<Item = &Status> {
+    pub fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
         let members = self.members.iter().flat_map(|member| &member.status);
         members.chain([&self.first])
     }
 
     /// Returns the most recent status, which is the one with the highest term.
     #[must_use]
-    pub fn newest(&self) -> &Status {
-        let recency = |status: &&Status| (status.term, status.leader.is_some(), status.committed);
+    pub fn newest(&self) -> &NodeStatus {
+        let recency = |status: &&NodeStatus| (status.term, status.leader.is_some(), status.committed);
         self.statuses().max_by_key(recency).unwrap_or(&self.first)
     }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::thresholds::FAILED_TIMERS_LEVEL;
 use super::{MemberObservation, Observations};
-use crate::wire::{ClusterOverview, Member, MemberHealth, Status};
+use crate::wire::{ClusterOverview, Member, MemberHealth, NodeStatus};
 
 pub(super) fn of(observations: &Observations) -> ClusterOverview {
     let (first, newest) = (&observations.first, observations.newest());
-    let max = |field: fn(&Status) -> u64| observations.statuses().map(field).max().unwrap_or(0);
+    let max = |field: fn(&NodeStatus) -> u64| observations.statuses().map(field).max().unwrap_or(0);
     let committed = max(|status| status.committed);
     let members = first.members.iter().zip(&observations.members);
     let members: Vec<MemberHealth> = members

@@ -5,7 +5,7 @@ use std::time::Duration;
 use environment::Environment;
 
 use super::{MemberObservation, Observations, Scrape, Unreachable};
-use crate::wire::{Member, Status, StatusDetails, TimerBacklog};
+use crate::wire::{Member, NodeStatus};
 use crate::{Error, Http, HttpRequest, HttpResponse, Options};
 
 /// The timeout for a member's status, readiness and metrics, which are requested concurrently.
@@ -28,7 +28,7 @@ pub fn response_time_max(sample_interval: Option<Duration>) -> Duration {
 /// between.
 pub async fn observe_members<'a, F: Future<Output = MemberObservation>>(
     environment: &Environment,
-    first: &'a Status,
+    first: &'a NodeStatus,
     sample_interval: Option<Duration>,
     observe: impl Fn(&'a Member) -> F,
 ) -> Observations {
@@ -61,7 +61,7 @@ pub struct Prober<'a> {
 
 impl Prober<'_> {
     /// Queries a member of the cluster that `first` describes, within [`MEMBER_TIMEOUT`].
-    pub async fn observe(&self, member: &Member, first: &Status) -> MemberObservation {
+    pub async fn observe(&self, member: &Member, first: &NodeStatus) -> MemberObservation {
         let readiness = async {
             // The response has status 503 if the member is not ready.
             let http = self.client(member, MEMBER_TIMEOUT).ok()?;
@@ -69,38 +69,29 @@ impl Prober<'_> {
             response.ok()?.json().ok()
         };
         let (status, readiness, metrics) = futures::join!(self.status(member, first), readiness, self.metrics(member));
-        let (status, problems, notices) = match status {
-            Ok(details) => (Ok(details.status), details.problems, details.notices),
-            Err(error) => (Err(error), Vec::new(), Vec::new()),
-        };
         MemberObservation {
             readiness: readiness.filter(|_| !matches!(status, Err(Unreachable::OtherNode { .. }))),
             metrics: metrics.filter(|_| status.is_ok()),
             status,
-            problems,
-            notices,
         }
     }
 
     /// Asks a member for its timer backlog and its failed timers.
-    pub async fn timers(&self, member: &Member) -> Option<StatusDetails> {
+    pub async fn timers(&self, member: &Member) -> Option<NodeStatus> {
         let response = self.get(member, "/v1/status?failed_timers=true", TIMERS_TIMEOUT).await;
         response.ok()?.json().ok()
     }
 
-    async fn status(&self, member: &Member, first: &Status) -> Result<StatusDetails, Unreachable> {
+    async fn status(&self, member: &Member, first: &NodeStatus) -> Result<NodeStatus, Unreachable> {
         if member.http_address.is_empty() {
-            let own = (member.node == first.node).then(|| StatusDetails::new(first.clone(), TimerBacklog::default()));
+            let own = (member.node == first.node).then(|| first.clone());
             return own.ok_or(Unreachable::NoAddress);
         }
         let response = self.get(member, "/v1/status", MEMBER_TIMEOUT).await;
-        let details = response.and_then(|response| response.json::<StatusDetails>());
-        match details {
-            Ok(details) if details.status.node == member.node && details.status.cluster == first.cluster => Ok(details),
-            Ok(StatusDetails {
-                status: Status { name, cluster, .. },
-                ..
-            }) => Err(Unreachable::OtherNode { name, cluster }),
+        let status = response.and_then(|response| response.json::<NodeStatus>());
+        match status {
+            Ok(status) if status.node == member.node && status.cluster == first.cluster => Ok(status),
+            Ok(NodeStatus { name, cluster, .. }) => Err(Unreachable::OtherNode { name, cluster }),
             Err(Error::Unavailable(reason) | Error::OutcomeUnknown(reason)) => Err(Unreachable::Failed(reason)),
             Err(error) => Err(Unreachable::Failed(error.to_string())),
         }

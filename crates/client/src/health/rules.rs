@@ -69,11 +69,11 @@ pub(super) fn problems(
 fn reported_problems(observations: &Observations) -> BTreeMap<&String, HealthCode> {
     let first = &observations.first;
     let statuses = || observations.members.iter().flat_map(|member| &member.status);
-    // `first` has no codes and may be outdated, so it counts only if its node did not respond again.
+    // `first` may be outdated, so it counts only if its node did not respond again.
     let fallback = statuses().all(|status| status.node != first.node).then_some(first);
     let causes = statuses().chain(fallback).flat_map(|status| &status.troubles);
     let mut reported: BTreeMap<_, _> = causes.map(|cause| (cause, HealthCode::IntegrityProblem)).collect();
-    let coded = observations.members.iter().flat_map(|member| &member.problems);
+    let coded = statuses().chain(fallback).flat_map(|status| &status.problems);
     let known = coded.filter(|problem| problem.code != HealthCode::Unrecognised);
     reported.extend(known.map(|problem| (&problem.cause, problem.code)));
     reported
@@ -184,8 +184,9 @@ fn timers(overview: &ClusterOverview) -> impl Iterator<Item = HealthFinding> {
 pub(super) fn member_notices(observations: &Observations) -> Vec<HealthFinding> {
     let mut findings: Vec<HealthFinding> = Vec::new();
     for (member, observed) in observations.first.members.iter().zip(&observations.members) {
+        let notices = observed.status.iter().flat_map(|status| &status.notices);
         // The severity of a later release's notice is unknown, and must not make the cluster unhealthy.
-        for notice in observed.notices.iter().filter(|it| it.code != HealthCode::Unrecognised) {
+        for notice in notices.filter(|it| it.code != HealthCode::Unrecognised) {
             let finding = HealthFinding::new(notice.code, &notice.cause);
             if matches!(
                 notice.code,

@@ -6,12 +6,12 @@ use super::thresholds::*;
 use super::*;
 use crate::wire::HealthCode::*;
 use crate::wire::{
-    ConnectedClients, FailedTimers, Health, HealthCode, HealthFinding, Latency, MemberMetrics, NodeProblem, Readiness,
-    Status, TimerBacklog,
+    ConnectedClients, FailedTimers, Health, HealthCode, HealthFinding, Latency, MemberMetrics, NodeProblem, NodeStatus,
+    Readiness, TimerBacklog,
 };
 
 /// Returns the status of one of three healthy voters, with only the fields that release 0.1.0 sends.
-fn status(node: u64) -> Status {
+fn status(node: u64) -> NodeStatus {
     let members = [1, 2, 3].map(|node| {
         json!({
             "node": node, "name": format!("n{node}"), "http_address": "", "peer_address": "", "voter": true,
@@ -44,7 +44,7 @@ fn check(change: impl FnOnce(&mut Observations)) -> Vec<(HealthCode, Option<u64>
     findings.map(|finding| (finding.code, finding.node)).collect()
 }
 
-fn second(observations: &mut Observations) -> &mut Status {
+fn second(observations: &mut Observations) -> &mut NodeStatus {
     observations.members[1].status.as_mut().unwrap()
 }
 
@@ -63,12 +63,12 @@ fn matching_members_are_healthy() {
 fn shared_notices_are_listed_once() {
     let notice = |code| NodeProblem::new(code, "soon".into());
     let findings = check(|it| {
-        it.members[0].notices = vec![notice(CaExpiring), notice(Unrecognised)];
-        it.members[1].notices = vec![notice(CaExpiring), notice(CertificateExpiring)];
+        it.members[0].status.as_mut().unwrap().notices = vec![notice(CaExpiring), notice(Unrecognised)];
+        it.members[1].status.as_mut().unwrap().notices = vec![notice(CaExpiring), notice(CertificateExpiring)];
     });
     assert_eq!(findings, [(CaExpiring, None), (CertificateExpiring, Some(2))]);
-    assert!(!report(|it| it.members[0].notices = vec![notice(TokenExpiring)]).ok);
-    assert!(report(|it| it.members[0].notices = vec![notice(LevelPending)]).ok);
+    assert!(!report(|it| it.members[0].status.as_mut().unwrap().notices = vec![notice(TokenExpiring)]).ok);
+    assert!(report(|it| it.members[0].status.as_mut().unwrap().notices = vec![notice(LevelPending)]).ok);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn reported_problem_keeps_its_code() {
                 member.status.as_mut().unwrap().troubles = vec!["why".into()];
             }
             // The other members send no code, like those of an earlier release.
-            it.members[1].problems = vec![NodeProblem::new(code, "why".into())];
+            it.members[1].status.as_mut().unwrap().problems = vec![NodeProblem::new(code, "why".into())];
             it.members[1].readiness = readiness(Some("why"), Some(true), Some(MemberNotReady));
         })
     };

@@ -2,14 +2,14 @@
 
 use super::HttpResponse;
 use super::exchange::Failed;
-use crate::wire::{Code, Health, Problem};
+use crate::wire::{Code, ErrorBody, Health, Problem};
 
 /// Parses the problem in an error response. If the body is not a problem, builds one from the status and the start of
 /// the body.
 ///
 /// # Errors
 /// Fails if a proxy reports that it got no response from the node. The node may have received the request.
-pub(super) fn read_problem(response: &HttpResponse) -> Result<Problem, Failed> {
+pub(super) fn read_problem(response: &HttpResponse) -> Result<ErrorBody, Failed> {
     if let Ok(problem) = serde_json::from_slice(&response.body) {
         return Ok(problem);
     }
@@ -26,5 +26,6 @@ pub(super) fn read_problem(response: &HttpResponse) -> Result<Problem, Failed> {
     Ok(Problem {
         status,
         ..Problem::new(Code::Unrecognised, detail)
-    })
+    }
+    .into())
 }

@@ -20,8 +20,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::addresses::Addresses;
-use crate::wire::{Code, HERE_HEADER, Problem, Retry};
-use crate::{Error, Options, limits};
+use crate::wire::{Code, ErrorBody, HERE_HEADER, Retry};
+use crate::{Error, Options, RequestError, limits};
 
 use error_response::read_problem;
 use exchange::Failed;
@@ -93,7 +93,7 @@ enum Attempt {
     TimedOut(String),
     /// A write in a session got no response. It may have been applied, and can be retried.
     InDoubt(String),
-    Final(Error),
+    Final(RequestError),
 }
 
 impl Http {
@@ -178,12 +178,21 @@ impl Http {
     /// - [`Error::OutcomeUnknown`] if a request that must not be retried got no response, or a write in a session got
     ///   none before the deadline. A proxy's status 502, 503 or 504 counts as no response.
     pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
+        Ok(self.send_explained(request).await?)
+    }
+
+    /// Like [`Http::send`], but an error also has the node's machine-readable description of its cause.
+    ///
+    /// # Errors
+    /// See [`Http::send`].
+    pub async fn send_explained(&self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
         match self.send_until_deadline(request, true).await? {
             Success::Complete(response) => Ok(response),
             Success::Streaming(address, _) => Err(Error::Unreadable {
                 address,
                 what: "the response was not read completely".into(),
-            }),
+            }
+            .into()),
         }
     }
 
@@ -214,7 +223,7 @@ impl Http {
         match response.status {
             200..=299 => Ok(response),
             _ => Err(match read_problem(&response) {
-                Ok(problem) => Error::Problem(Box::new(problem)),
+                Ok(body) => Error::Problem(Box::new(body.into())),
                 Err(failed) if request.method.is_safe() => Error::Unavailable(failed.reason),
                 Err(failed) => failed.into_error(),
             }),
@@ -330,17 +339,17 @@ impl Http {
         self.send(&request).await?.json()
     }
 
-    async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Success, Error> {
+    async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Success, RequestError> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
         let (mut retries, mut cause, mut doubt) = (0, None, None);
         loop {
             let error = match self.attempt(request, whole, deadline, retries).await {
                 Attempt::Done(done) => return Ok(done),
-                Attempt::Final(error) if error.code().can_differ_between_attempts() => {
-                    return Err(doubt.map_or(error, Error::OutcomeUnknown));
+                Attempt::Final(failed) if failed.error.code().can_differ_between_attempts() => {
+                    return Err(doubt.map_or(failed, |doubt| Error::OutcomeUnknown(doubt).into()));
                 }
-                Attempt::Final(error) => return Err(error),
+                Attempt::Final(failed) => return Err(failed),
                 Attempt::InDoubt(reason) => Error::OutcomeUnknown(doubt.insert(reason).clone()),
                 Attempt::Retryable(Error::Unavailable(reason)) => Error::Unavailable(cause.insert(reason).clone()),
                 Attempt::Retryable(error) => error,
@@ -352,7 +361,7 @@ impl Http {
             retries += 1;
             let pause = limits::pause(retries);
             if clock.now() + pause >= deadline {
-                return Err(doubt.map_or(error, Error::OutcomeUnknown));
+                return Err(doubt.map_or(error, Error::OutcomeUnknown).into());
             }
             self.environment.sleep(pause).await;
         }
@@ -455,7 +464,7 @@ impl Http {
         self.addresses.lock().unreachable(address, self.environment.clock.now());
         match (failed.sent, request.repeat) {
             (true, _) if request.has_session() => Attempt::InDoubt(failed.reason),
-            (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
+            (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason).into()),
             // An idempotent write is retried, but may have taken effect even if every attempt fails.
             (true, RetryPolicy::Freely) if !request.is_read() => Attempt::InDoubt(failed.reason),
             _ if failed.timed_out => Attempt::TimedOut(failed.reason),
@@ -492,7 +501,7 @@ impl Http {
     }
 
     /// Decides whether a request that failed with `problem` should be retried.
-    fn classify_problem(&self, request: &HttpRequest, address: &str, problem: Problem) -> Attempt {
+    fn classify_problem(&self, request: &HttpRequest, address: &str, mut problem: ErrorBody) -> Attempt {
         let now = self.environment.clock.now();
         let mut addresses = self.addresses.lock();
         match problem.code.retry() {
@@ -503,13 +512,17 @@ impl Http {
                 {
                     addresses.follow(leader, now);
                 }
-                Attempt::Retryable(Error::Problem(Box::new(problem)))
+                Attempt::Retryable(Error::Problem(Box::new(problem.into())))
             }
             Retry::SameClaim if request.repeat == RetryPolicy::Freely && problem.code == Code::Timeout => {
                 addresses.unusable(address, now);
-                Attempt::Retryable(Error::Problem(Box::new(problem)))
+                Attempt::Retryable(Error::Problem(Box::new(problem.into())))
             }
-            Retry::SameClaim | Retry::No => Attempt::Final(Error::Problem(Box::new(problem))),
+            Retry::SameClaim | Retry::No => Attempt::Final(RequestError {
+                reason: problem.reason.take(),
+                pointer: problem.pointer.take(),
+                error: Error::Problem(Box::new(problem.into())),
+            }),
         }
     }
 

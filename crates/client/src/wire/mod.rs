@@ -13,5 +13,5 @@ mod problem;
 pub mod v1;
 
 pub use code::{Code, Retry};
-pub use problem::{PROBLEM_MEDIA_TYPE, Problem};
+pub use problem::{ErrorBody, PROBLEM_MEDIA_TYPE, Problem};
 pub use v1::*;

@@ -7,7 +7,48 @@ pub const PROBLEM_MEDIA_TYPE: &str = "application/problem+json";
 
 /// The body of an HTTP error response: RFC 9457 problem details with a stable error code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Problem))]
+#[non_exhaustive]
+pub struct ErrorBody {
+    /// The path at which the responding node documents the code: `/v1/errors/{code}`.
+    #[serde(rename = "type", default = "about_blank")]
+    pub kind: String,
+    /// A short summary of the error code.
+    #[serde(default)]
+    pub title: String,
+    /// The HTTP status code.
+    pub status: u16,
+    /// A human-readable description of the error, its cause and its remedy.
+    #[serde(default)]
+    pub detail: String,
+    /// The machine-readable error code.
+    pub code: Code,
+    /// The leader's HTTP address (`HOST:PORT`), if the client should retry there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_http: Option<String>,
+    /// The index of the log entry at which the command failed, if it reached the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
+    /// The stream's first retained offset, if an earlier one was requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_offset: Option<u64>,
+    /// A machine-readable cause that is more specific than `code`, such as `version_not_newer` for `change_refused`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// A JSON pointer to the invalid part of a plan, such as `/manifest/tables/0/shape`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pointer: Option<String>,
+}
+
+impl ErrorBody {
+    /// The `reason` if a collection's new rule would expire documents earlier, and the request did not confirm that.
+    pub const EXPIRY_SHORTENED: &'static str = "expiry_shortened";
+    /// The `reason` if a command used a table that its version does not declare.
+    pub const UNDECLARED_TABLE: &'static str = "undeclared_table";
+}
+
+/// The fields of [`ErrorBody`] that [`Error::Problem`](crate::Error::Problem) contains.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     /// The path at which the responding node documents the code: `/v1/errors/{code}`.
     #[serde(rename = "type", default = "about_blank")]
@@ -31,6 +72,41 @@ pub struct Problem {
     /// The stream's first retained offset, if an earlier one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_offset: Option<u64>,
+}
+
+#[cfg(feature = "openapi")]
+crate::wire::v1::schema::shown_as!(Problem as "Problem" in ErrorBody);
+
+impl From<Problem> for ErrorBody {
+    fn from(problem: Problem) -> Self {
+        ErrorBody {
+            kind: problem.kind,
+            title: problem.title,
+            status: problem.status,
+            detail: problem.detail,
+            code: problem.code,
+            leader_http: problem.leader_http,
+            index: problem.index,
+            first_offset: problem.first_offset,
+            reason: None,
+            pointer: None,
+        }
+    }
+}
+
+impl From<ErrorBody> for Problem {
+    fn from(problem: ErrorBody) -> Self {
+        Problem {
+            kind: problem.kind,
+            title: problem.title,
+            status: problem.status,
+            detail: problem.detail,
+            code: problem.code,
+            leader_http: problem.leader_http,
+            index: problem.index,
+            first_offset: problem.first_offset,
+        }
+    }
 }
 
 fn about_blank() -> String {

@@ -6,8 +6,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::{
-    self, AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, NodeReadiness, PlanRequest, Planned,
-    StepRequest, StepTaken, WithoutRequest,
+    self, ChangeKind, ChangeList, ChangePlan, ChangeRecord, ChangeSummary, ChangeSummaryList, Code, NodeReadiness,
+    Planned, StepRequest, StepTaken, WithoutRequest,
 };
 use futures::FutureExt;
 use machine::{
@@ -57,30 +57,53 @@ pub(crate) async fn list(api: Api, headers: HeaderMap) -> Result<Json<ChangeList
 /// changes, because clients of the first release support no other kind.
 #[utoipa::path(
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
-    responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), CatalogProblems),
+    responses((status = 200, description = "The changes, ordered by id.", body = ChangeSummaryList), CatalogProblems),
 )]
-pub(crate) async fn list_all(api: Api, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
+pub(crate) async fn list_all(api: Api, headers: HeaderMap) -> Result<Json<ChangeSummaryList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
     let (now, caller) = (api.now(), principal_of(&headers).caller);
     let show = |(id, change): (&ChangeId, &Change)| {
         let shows_data = redact::may_see_data(&catalog, change, caller.as_ref());
         let blockers = redact::blockers(machine::change::report(&catalog, *id, now.log).blockers, shows_data);
-        AnyChange {
-            id: id.0,
-            kind: change.subject.kind().to_owned(),
-            subject: change.subject.to_string(),
-            stage: show_stage(change.stage),
-            switch_index: change.switch_index.map(|index| index.0),
-            confirm_by_ms: confirm_by(&catalog, *id, now),
-            readiness: show_readiness(&catalog, change),
-            blockers: show_blockers(&catalog, blockers, now),
-            history: show_history(change, shows_data),
-        }
+        let mut shown = summary(&catalog, *id, change);
+        shown.switch_index = change.switch_index.map(|index| index.0);
+        shown.confirm_by_ms = confirm_by(&catalog, *id, now);
+        shown.readiness = show_readiness(&catalog, change);
+        shown.blockers = show_blockers(&catalog, blockers, now);
+        shown.history = show_history(change, shows_data);
+        shown
     };
-    Ok(Json(AnyChangeList {
-        index: index.0,
-        changes: catalog.changes.iter().map(show).collect(),
-    }))
+    let changes = catalog.changes.iter().map(show).collect();
+    Ok(Json(ChangeSummaryList::new(index.0, changes)))
+}
+
+/// Describes the subject and the stage of a change.
+fn summary(catalog: &Catalog, id: ChangeId, change: &Change) -> ChangeSummary {
+    let kind = change.subject.kind().to_owned();
+    let mut shown = ChangeSummary::new(id.0, kind, change.subject.to_string(), show_stage(change.stage));
+    match &change.subject {
+        Subject::Application(upgrade) => {
+            shown.application = Some(upgrade.application.clone());
+            shown.from = upgrade.from.map(|version| version.0);
+            shown.to = Some(upgrade.to.0);
+            let moving = catalog.moving(&upgrade.application);
+            shown.moves_approved = moving.is_some_and(|moving| moving.change == id && moving.approved);
+        }
+        Subject::Level(raise) => {
+            shown.from = Some(raise.from.0.into());
+            shown.to = Some(raise.to.0.into());
+        }
+        Subject::Members(_) => {
+            // The catalog forgets the name of a removed member, but the first event retains it.
+            let planned = change.history.first().map(|event| &event.kind);
+            if let Some(ChangeEventKind::MembersPlanned { added, removed }) = planned {
+                shown.added = added.iter().map(ToString::to_string).collect();
+                shown.removed = removed.iter().map(ToString::to_string).collect();
+            }
+        }
+        Subject::Migration(_) | Subject::Takeover(_) | Subject::Security(_) => {}
+    }
+    shown
 }
 
 fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
@@ -125,7 +148,7 @@ pub(crate) async fn show(
 /// clients may still send, unless `allow_breaking` gives a reason.
 #[utoipa::path(
     post, path = "/v1/changes", tag = "changes", operation_id = "plan_change",
-    request_body(content = PlanRequest, description = "The new version.", example = json!({
+    request_body(content = ChangePlan, description = "The new version.", example = json!({
         "manifest": {
             "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
             "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],

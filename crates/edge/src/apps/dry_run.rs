@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Check, Code, DryRun, Forecast, PlanRequest, StepAhead, Verdict};
-use machine::change;
+use client::wire::{ChangePlan, Code, PlanCheck, PlanPreview, PlanStep, Verdict};
+use machine::{PlanApplication, Safeguards, change};
 
 use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
@@ -20,7 +20,7 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
 /// same message as the error that the real request would return.
 #[utoipa::path(
     post, path = "/v1/changes/dry-run", tag = "changes", operation_id = "dry_run_change",
-    request_body(content = PlanRequest, description = "The plan, as for `POST /v1/changes`.", example = json!({
+    request_body(content = ChangePlan, description = "The plan, as for `POST /v1/changes`.", example = json!({
         "manifest": {
             "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
             "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],
@@ -28,9 +28,9 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
         },
         "code": {"module": "7f01db2b00000000000000000000000000000000000000000000000000000000"}
     })),
-    responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
+    responses((status = 200, description = "The results of the checks, and the predicted steps.", body = PlanPreview), Problems),
 )]
-pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiError> {
+pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>, ApiError> {
     let request = api.buffer_json(request, "a plan").await?;
     let principal = request.principal();
     let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;
@@ -47,18 +47,16 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
-    let compiled = programs::compile(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    let checks: Vec<Check> = preview
-        .checks
-        .into_iter()
-        .map(|check| Check {
-            name: check.name.to_owned(),
-            verdict: show_verdict(check.verdict),
-            what: match check.code {
-                Some(code) => codes::from_rejection(code, &check.what).0.detail,
-                None => check.what,
-            },
-        })
+    let compiled = programs::check(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
+    let preconditions = preview.checks.into_iter().map(|check| {
+        let what = match check.code {
+            Some(code) => codes::from_rejection(code, &check.what).0.detail,
+            None => check.what,
+        };
+        let pointer = check.code.and_then(|_| locate_failure(check.name, &plan, &safeguards));
+        PlanCheck::new(check.name, show_verdict(check.verdict), what).with_pointer(pointer)
+    });
+    let checks = preconditions
         .chain(moved)
         .chain(unmatched)
         .chain(overlap)
@@ -66,22 +64,32 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<DryRun>, ApiE
         .chain(dropped_timers)
         .chain(crate::calls::service::check_plan(&api, &plan, &safeguards))
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
-        .chain(programs::show(compiled))
+        .chain(compiled);
+    let from = preview.from.map(|version| version.0);
+    let mut shown = PlanPreview::new(
+        index.0,
+        plan.manifest.application.clone(),
+        from,
+        plan.manifest.version.0,
+    );
+    checks.for_each(|check| shown.add(check));
+    let steps = preview.steps.into_iter();
+    shown.steps = steps
+        .map(|step| PlanStep::new(step.name, step.what, step.undo))
         .collect();
-    let steps = preview.steps.into_iter().map(|step| StepAhead {
-        name: step.name.to_owned(),
-        what: step.what,
-        undo: step.undo,
-    });
-    Ok(Json(DryRun {
-        index: index.0,
-        application: plan.manifest.application,
-        from: preview.from.map(|version| version.0),
-        to: plan.manifest.version.0,
-        forecast: Forecast::of(&checks),
-        checks,
-        steps: steps.collect(),
-    }))
+    Ok(Json(shown))
+}
+
+/// Returns a pointer to the declaration that fails the precondition `name`. Most other preconditions fail because of the
+/// cluster's state, or because a declaration is missing.
+fn locate_failure(name: &str, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+    let declaration = match name {
+        "manifest" => plan.manifest.check().err()?.pointer,
+        "contract" => safeguards.contract.as_ref()?.check(&plan.manifest).err()?.pointer,
+        "newer" | "number" => "/version".to_owned(),
+        _ => return None,
+    };
+    Some(codes::manifest_pointer(&declaration))
 }
 
 fn show_verdict(verdict: change::Verdict) -> Verdict {

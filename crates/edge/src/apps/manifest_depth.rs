@@ -1,6 +1,6 @@
 //! Limits the nesting depth of the JSON values in a new manifest.
 
-use client::wire::{Code, Manifest};
+use client::wire::{AppManifest, Code};
 use machine::{Catalog, Contract};
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ use crate::limits::MANIFEST_DEPTH_MAX;
 
 /// Rejects a command schema or `config` value that is nested too deeply, unless the application already has an equally
 /// deep value under the same name.
-pub(crate) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiError> {
+pub(crate) fn check(catalog: &Catalog, manifest: &AppManifest) -> Result<(), ApiError> {
     let contracts = catalog.contracts.get(&manifest.application);
     let stored_depth = |find: &dyn Fn(&Contract) -> Option<Value>| {
         let values = contracts.into_iter().flat_map(|it| it.values()).filter_map(find);
@@ -26,10 +26,11 @@ pub(crate) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiErr
         );
         Err(ApiError::new(Code::ManifestInvalid, detail))
     };
-    for command in &manifest.commands {
-        for spec in &command.schemas {
+    for (outer, command) in manifest.commands.iter().enumerate() {
+        for (inner, spec) in command.schemas.iter().enumerate() {
             let find = |it: &Contract| json::parse(&it.schema(&command.name, spec.version)?.schema).ok();
-            check_value(format!("the schema of command {}", command.name), &spec.schema, &find)?;
+            check_value(format!("the schema of command {}", command.name), &spec.schema, &find)
+                .map_err(|error| error.in_manifest(&format!("/commands/{outer}/schemas/{inner}")))?;
         }
     }
     // The collection routes limit new schemas themselves, because a migration must copy older ones unchanged.
@@ -38,7 +39,7 @@ pub(crate) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiErr
     }
     manifest.config.iter().try_for_each(|(name, value)| {
         let find = |it: &Contract| json::parse(&it.config).ok()?.get(name).cloned();
-        check_value(format!("config value {name:?}"), value, &find)
+        check_value(format!("config value {name:?}"), value, &find).map_err(|error| error.in_manifest("/config"))
     })
 }
 
@@ -60,7 +61,7 @@ mod tests {
     use crate::apps::convert::read_contract;
 
     /// Returns manifests with a schema, and with a `config` value, of that depth.
-    fn manifests(depth: usize) -> [Manifest; 2] {
+    fn manifests(depth: usize) -> [AppManifest; 2] {
         let value = (0..depth).fold(json!(true), |inner, _| json!({"not": inner}));
         let commands = json!([{"name": "put", "schemas": [{"version": 1, "schema": value}]}]);
         [
@@ -86,11 +87,14 @@ mod tests {
 
     #[test]
     fn stored_values_are_exempt() {
-        let contracts = manifests(100).map(|manifest| read_contract(&manifest).unwrap().unwrap());
+        let contracts = manifests(MANIFEST_DEPTH_MAX + 1).map(|manifest| read_contract(&manifest).unwrap().unwrap());
         let mut catalog = Catalog::default();
         let versions = (1..).map(Version).zip(contracts).collect();
         catalog.contracts.insert("a".into(), versions);
-        assert_eq!(codes(&catalog, 100), [None; 2]);
-        assert_eq!(codes(&catalog, 101), [Some(Code::ManifestInvalid); 2]);
+        assert_eq!(codes(&catalog, MANIFEST_DEPTH_MAX + 1), [None; 2]);
+        assert_eq!(
+            codes(&catalog, MANIFEST_DEPTH_MAX + 2),
+            [Some(Code::ManifestInvalid); 2]
+        );
     }
 }

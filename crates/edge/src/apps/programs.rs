@@ -1,20 +1,20 @@
 //! Compilation of a planned version's manifest programs before the plan is written to the log.
 
-use client::wire::{Check, Code, Verdict};
+use client::wire::{Code, PlanCheck, Verdict};
 use machine::{Contract, Manifest, TransformError, Upcast};
 
-use crate::codes::ApiError;
+use crate::codes::{ApiError, manifest_pointer};
 use crate::service::Api;
 use crate::service::embedded::CompiledPrograms;
 
 /// Rejects a plan with a program that does not compile. No node could prepare such a plan, and it would block all other
 /// plans.
 pub(crate) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), ApiError> {
-    let compiled = compile(api, manifest, contract).await?;
-    let error = compiled
-        .iter()
-        .find_map(|(what, compiled)| compile_error(what, compiled));
-    reject(Code::ManifestInvalid, error)
+    let checks = check(api, manifest, contract).await?;
+    let Some(refused) = checks.into_iter().find(|check| check.verdict == Verdict::Refused) else {
+        return Ok(());
+    };
+    reject(Code::ManifestInvalid, Some(refused.what)).map_err(|error| error.with_pointer(refused.pointer))
 }
 
 /// Rejects a standalone program, such as a migration's, if it does not compile.
@@ -43,8 +43,9 @@ fn reject(code: Code, compile_error: Option<String>) -> Result<(), ApiError> {
 }
 
 /// Converts compilation results to dry-run checks.
-pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
-    let checks = compiled.into_iter().map(|(what, compiled)| {
+pub(crate) fn show(compiled: CompiledPrograms, manifest: &Manifest, contract: &Contract) -> Vec<PlanCheck> {
+    let programs = compiled.into_iter().zip(contract.program_pointers(manifest));
+    let checks = programs.map(|((what, compiled), pointer)| {
         let (verdict, what) = match (&compiled, compile_error(&what, &compiled)) {
             (_, Some(reason)) => (Verdict::Refused, reason),
             (Err(TransformError::Stop(stop)), None) => (
@@ -53,11 +54,8 @@ pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
             ),
             (Ok(()) | Err(TransformError::Failed(_)), None) => (Verdict::Met, format!("{what} compiles")),
         };
-        Check {
-            name: "program".to_owned(),
-            verdict,
-            what,
-        }
+        let pointer = (verdict == Verdict::Refused).then(|| manifest_pointer(&pointer));
+        PlanCheck::new("program", verdict, what).with_pointer(pointer)
     });
     checks.collect()
 }
@@ -75,14 +73,14 @@ fn compile_error(what: &str, compiled: &Result<(), TransformError>) -> Option<St
 }
 
 /// Compiles the contract's programs. An invalid contract is skipped, because it is rejected anyway.
-pub(super) async fn compile(
+pub(super) async fn check(
     api: &Api,
     manifest: &Manifest,
     contract: Option<&Contract>,
-) -> Result<CompiledPrograms, ApiError> {
+) -> Result<Vec<PlanCheck>, ApiError> {
     let has_programs = |contract: &&Contract| contract.programs().next().is_some() && contract.check(manifest).is_ok();
     match contract.filter(has_programs) {
-        Some(contract) => compile_all(api, contract.clone()).await,
+        Some(contract) => Ok(show(compile_all(api, contract.clone()).await?, manifest, contract)),
         None => Ok(Vec::new()),
     }
 }

@@ -1,7 +1,9 @@
 //! `GET /v1/apps/{app}/usage`
 
 use axum::Json;
-use client::wire::{ApplicationUsage, Check, CommandUsage, ConsistencyParameter, ConsumerUsage, UsageList, Verdict};
+use client::wire::{
+    ApplicationUsage, CommandUsage, ConsistencyParameter, ConsumerUsage, PlanCheck, UsageList, Verdict,
+};
 use machine::{Consistency, Index, PlanApplication, Read, ReadValue, Safeguards, Usage, change};
 
 use crate::codes::{self, ApiError};
@@ -70,7 +72,7 @@ pub(crate) fn check_dropped_tables(
     plan: &PlanApplication,
     safeguards: &Safeguards,
     now_ms: u64,
-) -> Vec<Check> {
+) -> Vec<PlanCheck> {
     let catalog = api.cluster.catalog();
     let dropped = change::tables_dropped(&catalog, plan, safeguards).into_iter();
     let checks = dropped.map(|(table, written)| {
@@ -79,11 +81,11 @@ pub(crate) fn check_dropped_tables(
             Some(0) => "was last written within the past hour".to_owned(),
             Some(hours) => format!("was last written {hours} hours ago"),
         };
-        Check {
-            name: "table_usage".to_owned(),
-            verdict: Verdict::Met,
-            what: format!("table {table}, which is dropped, {when}"),
-        }
+        PlanCheck::new(
+            "table_usage",
+            Verdict::Met,
+            format!("table {table}, which is dropped, {when}"),
+        )
     });
     checks.collect()
 }
@@ -94,7 +96,7 @@ pub(crate) async fn check_dropped_commands(
     plan: &PlanApplication,
     safeguards: &Safeguards,
     now_ms: u64,
-) -> Result<Vec<Check>, ApiError> {
+) -> Result<Vec<PlanCheck>, ApiError> {
     let catalog = api.cluster.catalog();
     let dropped = change::dropped(&catalog, plan, safeguards);
     if dropped.is_empty() {
@@ -104,17 +106,19 @@ pub(crate) async fn check_dropped_commands(
     let dropped = used
         .into_iter()
         .filter(|used| dropped.contains(&(used.command.as_str(), used.version)));
-    let checks = dropped.map(|used| Check {
-        name: "usage".to_owned(),
-        verdict: Verdict::Warning,
-        what: format!(
-            "clients have sent version {} of command {} {} times, most recently {} s ago in log time: they would \
+    let checks = dropped.map(|used| {
+        PlanCheck::new(
+            "usage",
+            Verdict::Warning,
+            format!(
+                "clients have sent version {} of command {} {} times, most recently {} s ago in log time: they would \
                  be rejected",
-            used.version,
-            used.command,
-            used.count,
-            now_ms.saturating_sub(used.last.0) / 1000
-        ),
+                used.version,
+                used.command,
+                used.count,
+                now_ms.saturating_sub(used.last.0) / 1000
+            ),
+        )
     });
     Ok(checks.collect())
 }

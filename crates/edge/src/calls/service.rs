@@ -1,6 +1,6 @@
 //! Reads the calls in this node's state.
 
-use client::wire::{CallCount, CallFailure, CallList, CallRecord, CallSummary, CallsParameters, Check, Verdict};
+use client::wire::{CallCount, CallFailure, CallList, CallRecord, CallSummary, CallsParameters, PlanCheck, Verdict};
 use machine::calls::{ListRequest, Request, StoredCall};
 use machine::{PlanApplication, ReadError, Safeguards};
 use serde_json::Value;
@@ -88,11 +88,11 @@ fn value_of(document: &[u8]) -> Value {
 }
 
 /// Returns a failed check if a plan drops a command that the results of existing calls need.
-pub(crate) fn check_plan(api: &Api, plan: &PlanApplication, safeguards: &Safeguards) -> Option<Check> {
+pub(crate) fn check_plan(api: &Api, plan: &PlanApplication, safeguards: &Safeguards) -> Option<PlanCheck> {
     let (state, contract) = (api.cluster.call_overview().state, safeguards.contract.as_deref());
-    Some(Check {
-        name: "calls".to_owned(),
-        verdict: Verdict::Refused,
-        what: state.obstacle(&api.cluster.catalog(), &plan.manifest, contract)?,
-    })
+    Some(PlanCheck::new(
+        "calls",
+        Verdict::Refused,
+        state.obstacle(&api.cluster.catalog(), &plan.manifest, contract)?,
+    ))
 }

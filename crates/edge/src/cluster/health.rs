@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{HeaderMap, header};
 use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
-use client::wire::{HealthCode, HealthReport, NodeProblem, StatusDetails};
+use client::wire::{HealthCode, HealthReport, NodeProblem, NodeStatus};
 use environment::timeout;
 use machine::{Problem, ProblemKind};
 use serde::Deserialize;
@@ -97,7 +97,7 @@ async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>
 }
 
 /// Sets the node's problems, with their codes. `troubles` is set from the same reading, so that the two lists agree.
-pub(super) fn set_problems(api: &Api, details: &mut StatusDetails) {
+pub(super) fn set_problems(api: &Api, details: &mut NodeStatus) {
     let mut problems = api.cluster.status().problems;
     let limit = api.kafka_metrics.recent_limit(api.environment.clock.now());
     problems.extend(limit.map(|reason| {
@@ -105,7 +105,7 @@ pub(super) fn set_problems(api: &Api, details: &mut StatusDetails) {
             "a Kafka request was rejected in the last 10 minutes, because {reason}"
         ))
     }));
-    details.status.troubles = problems.iter().map(ToString::to_string).collect();
+    details.troubles = problems.iter().map(ToString::to_string).collect();
     let with_code = |problem: Problem| NodeProblem::new(code_of(problem.kind), problem.message);
     details.problems = problems.into_iter().map(with_code).collect();
 }
@@ -129,6 +129,7 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::TieringFailing => HealthCode::TieringFailing,
         ProblemKind::CallsFailed => HealthCode::CallsFailed,
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
+        ProblemKind::TaskFailing => HealthCode::TaskFailing,
     }
 }
 
@@ -146,11 +147,8 @@ async fn observe_self(api: &Api, with_metrics: bool) -> MemberObservation {
     let readiness = timeout(&api.environment, MEMBER_TIMEOUT, status::readiness(api)).await;
     // The health rules do not read the two readiness gauges, so the values passed for them do not matter.
     let metrics = with_metrics.then(|| Scrape::read(&api.router.observer.page(true, true)));
-    let details = status::details(api, false).await;
     MemberObservation {
-        status: Ok(details.status),
-        problems: details.problems,
-        notices: details.notices,
+        status: Ok(status::details(api, false).await),
         readiness: readiness.ok(),
         metrics,
     }

@@ -1,13 +1,13 @@
 //! The conditions that a node reports although they do not keep it from serving: expiring credentials, and waits.
 
-use client::wire::{HealthCode, NodeProblem, Role, Status};
+use client::wire::{HealthCode, NodeProblem, NodeStatus, Role};
 use machine::{Catalog, LeaderWait, LeaderWaitKind, Stage};
 
 use super::expiry;
 use crate::service::Api;
 
 /// Returns the notices of this node, whose status is `own`.
-pub(super) fn of_node(api: &Api, own: &Status) -> Vec<NodeProblem> {
+pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
     let catalog = api.cluster.catalog();
     let mut notices = expiry::warnings(api, &catalog, &own.name);
     if own.role == Role::Leader {

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::RawQuery;
 use axum::http::{HeaderName, StatusCode, header};
 use bytes::Bytes;
-use client::wire::{self, Code, Health, HealthCode, Readiness};
+use client::wire::{self, Code, Health, HealthCode, NodeStatus, Readiness};
 use environment::timeout;
 use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
@@ -30,22 +30,22 @@ problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
 #[utoipa::path(
     get, path = "/v1/status", tag = "cluster", operation_id = "show_status",
     params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
-    responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), AnyProblems),
+    responses((status = 200, description = "The status as seen by the node that receives the request.", body = NodeStatus), AnyProblems),
 )]
-pub(crate) async fn show(api: Api, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
+pub(crate) async fn show(api: Api, RawQuery(query): RawQuery) -> Json<NodeStatus> {
     // Unlike other routes, this one has always ignored unknown parameters.
     let with_failed_timers = query.is_some_and(|query| query.split('&').any(|pair| pair == "failed_timers=true"));
     Json(details(&api, with_failed_timers).await)
 }
 
 /// Returns the node's status and timer backlog, and optionally the number of failed timers.
-pub(super) async fn details(api: &Api, with_failed_timers: bool) -> wire::StatusDetails {
+pub(super) async fn details(api: &Api, with_failed_timers: bool) -> NodeStatus {
     let backlog = api.cluster.timer_backlog();
-    let backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
-    let mut details = wire::StatusDetails::new(of_node(api), backlog);
+    let mut details = of_node(api);
+    details.timer_backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
     super::health::set_problems(api, &mut details);
     (details.backup, details.paused) = (crate::backup::status(api), api.cluster.is_paused());
-    details.notices = super::notices::of_node(api, &details.status);
+    details.notices = super::notices::of_node(api, &details);
     if with_failed_timers {
         let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(api)).await;
         details.failed_timers = counted.ok().and_then(Result::ok);
@@ -83,53 +83,55 @@ async fn failed_timers(api: &Api) -> Result<Vec<wire::FailedTimers>, ReadError> 
     Ok(all)
 }
 
-/// Converts the node's status to the API's wire type.
-pub(crate) fn of_node(api: &Api) -> wire::Status {
+/// Converts the node's status to the API's wire type, without the fields that [`details`] adds.
+pub(crate) fn of_node(api: &Api) -> NodeStatus {
     let status = api.cluster.status();
     let catalog = api.cluster.catalog();
     let members = members::show(&status, &catalog);
     let clients = api.router.observer.metrics.clients.count().into_iter();
     let clients = clients.map(|(binary, connections)| wire::ConnectedClients { binary, connections });
-    wire::Status {
-        node: status.node.0,
-        name: catalog.node_name(status.node),
-        cluster: format!("{:016x}", status.cluster.0),
-        binary: api.binary.clone(),
-        role: show_role(status.role),
-        term: status.term.0,
-        leader: status.leader.map(|leader| leader.0),
-        leader_http: status.leader.and_then(|leader| api.router.address(leader)),
-        last: status.last.0,
-        committed: status.committed.0,
-        applied: status.applied.0,
-        digest: status.digest.to_string(),
-        refuses: status.refuses,
-        clock_off_ms: status.clock_off_ms,
-        level: status.level.0,
-        level_faults: catalog.faults().map(str::to_owned).collect(),
-        members,
-        epoch: catalog.epoch(),
-        lost_behind: catalog
-            .cluster
-            .members
-            .recoveries
-            .last()
-            .map(|last| last.request.held.0),
-        parked: status.parked,
-        troubles: status.problems.iter().map(ToString::to_string).collect(),
-        served_at: catalog
-            .cluster
-            .service
-            .successor()
-            .map(|fence| fence.addresses.clone())
-            .unwrap_or_default(),
-        elections: status.elections,
-        log_ahead_ms: status.log_ahead_ms,
-        linked: api.linked.clone(),
-        process_ms: u64::try_from(api.environment.clock.now().0.as_millis()).ok(),
-        clients: clients.collect(),
-        rolling_since_ms: catalog.setting(Setting::RollingSince),
-    }
+    let cluster = format!("{:016x}", status.cluster.0);
+    let mut shown = NodeStatus::new(
+        status.node.0,
+        catalog.node_name(status.node),
+        cluster,
+        show_role(status.role),
+    );
+    shown.binary = api.binary.clone();
+    shown.term = status.term.0;
+    shown.leader = status.leader.map(|leader| leader.0);
+    shown.leader_http = status.leader.and_then(|leader| api.router.address(leader));
+    shown.last = status.last.0;
+    shown.committed = status.committed.0;
+    shown.applied = status.applied.0;
+    shown.digest = status.digest.to_string();
+    shown.refuses = status.refuses;
+    shown.clock_off_ms = status.clock_off_ms;
+    shown.level = status.level.0;
+    shown.level_faults = catalog.faults().map(str::to_owned).collect();
+    shown.members = members;
+    shown.epoch = catalog.epoch();
+    shown.lost_behind = catalog
+        .cluster
+        .members
+        .recoveries
+        .last()
+        .map(|last| last.request.held.0);
+    shown.parked = status.parked;
+    shown.troubles = status.problems.iter().map(ToString::to_string).collect();
+    shown.served_at = catalog
+        .cluster
+        .service
+        .successor()
+        .map(|fence| fence.addresses.clone())
+        .unwrap_or_default();
+    shown.elections = status.elections;
+    shown.log_ahead_ms = status.log_ahead_ms;
+    shown.linked = api.linked.clone();
+    shown.process_ms = u64::try_from(api.environment.clock.now().0.as_millis()).ok();
+    shown.clients = clients.collect();
+    shown.rolling_since_ms = catalog.setting(Setting::RollingSince);
+    shown
 }
 
 pub(crate) fn show_linked(application: &str, version: Version) -> wire::LinkedVersion {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
-use client::wire::{ApplicationInfo, ChangeRecord, Status, WatchRecord, Watched};
+use client::wire::{ApplicationInfo, ChangeRecord, NodeStatus, WatchRecord, Watched};
 use environment::Instant;
 use futures::FutureExt;
 use machine::{Caller, Catalog, Index};
@@ -105,7 +105,7 @@ struct Watch {
 /// The state that the client has received. Its size is bounded by the size of the catalog.
 #[derive(Default)]
 struct SentState {
-    status: Option<Status>,
+    status: Option<NodeStatus>,
     catalog: Option<Arc<Catalog>>,
     changes: BTreeMap<u64, ChangeRecord>,
     applications: BTreeMap<String, ApplicationInfo>,
@@ -144,7 +144,7 @@ impl Watch {
         if self.sent.status.as_ref() != Some(&timeless) {
             self.sent.status = Some(timeless);
             updates.push(Watched::Status {
-                status: Box::new(status),
+                status: Box::new(status.into()),
             });
         }
         let same = self
@@ -236,7 +236,7 @@ impl Watch {
 }
 
 /// Returns the status with the fields that change on every entry cleared.
-fn without_progress(status: &Status) -> Status {
+fn without_progress(status: &NodeStatus) -> NodeStatus {
     let mut timeless = status.clone();
     (timeless.last, timeless.committed, timeless.applied) = (0, 0, 0);
     timeless.log_ahead_ms = 0;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use serde_path_to_error::Segment;
 
 use crate::codes::ApiError;
 
@@ -19,6 +20,17 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
             "invalid body: expected {what}: {error}; the request had no effect"
         ))
     })
+}
+
+/// Returns a JSON pointer to the value at which parsing `body` fails.
+pub(crate) fn locate_error<T: DeserializeOwned>(body: &[u8]) -> Option<String> {
+    let error = serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_slice(body)).err()?;
+    let segments = error.path().iter().map_while(|segment| match segment {
+        Segment::Seq { index } => Some(format!("/{index}")),
+        Segment::Map { key } => Some(format!("/{}", key.replace('~', "~0").replace('/', "~1"))),
+        Segment::Enum { .. } | Segment::Unknown => None,
+    });
+    Some(segments.collect())
 }
 
 /// Parses a body in which integers are written like `2.0`. JSON Schema, and languages with a single number type, do not

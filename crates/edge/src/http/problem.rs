@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use client::wire::{Code, PROBLEM_MEDIA_TYPE, Problem, Retry};
+use client::wire::{Code, ErrorBody, PROBLEM_MEDIA_TYPE, Problem, Retry};
 
 use super::INDEX_HEADER;
 use crate::codes::ApiError;
@@ -26,14 +26,14 @@ impl IntoResponse for ApiError {
     }
 }
 
-fn json(problem: &Problem) -> Vec<u8> {
+fn json(problem: &ErrorBody) -> Vec<u8> {
     // Serializing strings and numbers cannot fail. Even if it did, the status code would still identify the error.
     serde_json::to_vec(problem).unwrap_or_default()
 }
 
 /// Returns a complete HTTP 400 response as raw bytes, for a connection that has not sent an HTTP request.
 pub(crate) fn raw_response(detail: &str) -> Vec<u8> {
-    let body = json(&Problem::new(Code::Malformed, detail));
+    let body = json(&Problem::new(Code::Malformed, detail).into());
     let head = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: {PROBLEM_MEDIA_TYPE}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         body.len()

@@ -1,10 +1,9 @@
 //! The parts that the embedding binary supplies: the checks of modules and programs, and the `documents` application.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use machine::{Catalog, Contract, Digest, TransformError};
 
 /// Validates a module's bytes before they are written to the log.
@@ -36,36 +35,27 @@ impl Documents {
     /// Creates the application from two pairs of manifest and module: `level_2` for clusters below level 3, and
     /// `current` for clusters at level 3 or higher.
     #[must_use]
-    pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
+    pub fn new(level_2: (AppManifest, Bytes), current: (AppManifest, Bytes)) -> Documents {
         Documents {
             level_2: Release::new(level_2.0, level_2.1),
             current: Release::new(current.0, current.1),
         }
-    }
-
-    /// Marks commands of the current module as internal, so that only its timers can run them.
-    #[must_use]
-    pub fn with_internal_commands(mut self, commands: BTreeSet<String>) -> Documents {
-        self.current.internal_commands = commands;
-        self
     }
 }
 
 /// One release of the `documents` application.
 #[derive(Debug, Clone)]
 pub(crate) struct Release {
-    pub manifest: Manifest,
-    pub internal_commands: BTreeSet<String>,
+    pub manifest: AppManifest,
     pub module: Bytes,
     pub digest: Digest,
 }
 
 impl Release {
-    fn new(manifest: Manifest, module: Bytes) -> Release {
+    fn new(manifest: AppManifest, module: Bytes) -> Release {
         let digest = Digest::of(&module);
         Release {
             manifest,
-            internal_commands: BTreeSet::new(),
             module,
             digest,
         }

@@ -60,7 +60,7 @@ pub(super) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
             Ok(Json(TableList {
                 index: index.0,
                 version: version.manifest.version.0,
-                tables: tables.map(spec::show_table).collect(),
+                tables: tables.map(|table| spec::show_table(table).into()).collect(),
                 indexes: spec::show_indexes(contract),
                 application,
             }))

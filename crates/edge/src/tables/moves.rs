@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{Check, MoveRecord, Verdict};
+use client::wire::{MoveRecord, PlanCheck, Verdict};
 use machine::limits::{CONVERSION_RATE_DEFAULT, SCAN_ROWS_MAX};
 use machine::{Catalog, PlanApplication};
 
@@ -38,7 +38,7 @@ pub(crate) async fn size(
     api: &Api,
     plan: &PlanApplication,
     moves: &[(String, String)],
-) -> Result<Option<Check>, ApiError> {
+) -> Result<Option<PlanCheck>, ApiError> {
     let deadline = api.environment.clock.now() + MOVE_COUNT_TIME_MAX;
     let (mut written, mut bytes_total, mut is_complete) = (0, 0, true);
     let tables: BTreeSet<&String> = moves.iter().map(|(from, _)| from).collect();
@@ -74,11 +74,7 @@ pub(crate) async fn size(
         written.div_ceil(rate),
         in_units(bytes_total),
     );
-    Ok((!moves.is_empty()).then(|| Check {
-        name: "moves".to_owned(),
-        verdict: Verdict::Met,
-        what,
-    }))
+    Ok((!moves.is_empty()).then(|| PlanCheck::new("moves", Verdict::Met, what)))
 }
 
 fn in_units(bytes: usize) -> String {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use client::wire::{Check, Verdict};
+use client::wire::{PlanCheck, Verdict};
 use machine::{Catalog, Direction, MoveProgram, PlanApplication, Safeguards, TableMove, planned_moves};
 
 use crate::codes::ApiError;
@@ -20,38 +20,42 @@ pub(crate) fn check(
     catalog: &Catalog,
     plan: &PlanApplication,
     safeguards: &Safeguards,
-) -> Result<Option<Check>, ApiError> {
+) -> Result<Option<PlanCheck>, ApiError> {
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let moves = planned_moves(catalog, plan, declared);
-    let rejected = |problem: String, advice: &str| {
+    let rejected = |problem: String, at: &TableMove, advice: &str| {
+        let mut pointers = declared.iter().zip(TableMove::pointers(declared));
+        let pointer = pointers.find_map(|(one, pointer)| (one == at).then_some(pointer));
         ApiError::malformed(format!(
             "invalid manifest: {problem}. {advice}; the request had no effect"
         ))
+        .in_manifest(&pointer.unwrap_or_default())
     };
-    if let Some(problem) = find(&moves, false) {
-        return Err(rejected(problem, "List each field in only one of these moves"));
+    if let Some((problem, at)) = find(&moves, false) {
+        return Err(rejected(problem, at, "List each field in only one of these moves"));
     }
-    let Some(problem) = find(&moves, true) else {
+    let Some((problem, at)) = find(&moves, true) else {
         return Ok(None);
     };
     let what = format!("{problem}. If both tables have a key, one row overwrites or removes the other's value");
     // A rehearsal also runs the moves in reverse, even if the change is finalized at its switch.
     if safeguards.rehearse.is_some() {
-        return Err(rejected(what, "List the field in only one move, or omit the rehearsal"));
+        return Err(rejected(
+            what,
+            at,
+            "List the field in only one move, or omit the rehearsal",
+        ));
     }
     if !(plan.finalize && safeguards.allow_breaking.is_some()) {
         let advice = "List the field in only one move, or accept this with --finalize and --allow-breaking REASON";
-        return Err(rejected(what, advice));
+        return Err(rejected(what, at, advice));
     }
-    Ok(Some(Check {
-        name: "fields".to_owned(),
-        verdict: Verdict::Warning,
-        what,
-    }))
+    Ok(Some(PlanCheck::new("fields", Verdict::Warning, what)))
 }
 
-/// Describes an overlap in the forward direction, or in the reverse direction if `back` is set.
-fn find(moves: &[&TableMove], back: bool) -> Option<String> {
+/// Describes an overlap in the forward direction, or in the reverse direction if `back` is set. Also returns one of
+/// the two moves.
+fn find<'m>(moves: &[&'m TableMove], back: bool) -> Option<(String, &'m TableMove)> {
     let mut by_source = BTreeMap::<&str, Vec<Writer<'_>>>::new();
     for one in moves {
         let (source, writer) = if back {
@@ -64,9 +68,12 @@ fn find(moves: &[&TableMove], back: bool) -> Option<String> {
     by_source.into_iter().find_map(|(source, writers)| {
         let (field, one, other) = overlap(&writers, back)?;
         let (first, second) = if back { ("to", "from") } else { ("from", "to") };
-        Some(format!(
+        let (from, to) = if back { (other, source) } else { (source, other) };
+        let at = moves.iter().find(|it| it.from == from && it.to == to)?;
+        let problem = format!(
             "the moves {first} table {source:?} {second} tables {one:?} and {other:?} both copy the field {field:?}"
-        ))
+        );
+        Some((problem, *at))
     })
 }
 

@@ -7,13 +7,10 @@ use machine::manifest::TableSpec;
 use machine::{Contract, TableIndex};
 
 /// Converts a table to its wire form. Its indexes are returned separately by [`show_indexes`].
-pub(crate) fn show_table(table: &TableSpec) -> wire::TableSpec {
-    wire::TableSpec {
-        name: table.name.clone(),
-        shape: table.shape.0,
-        converts: table.converts.iter().map(|shape| shape.0).collect(),
-        indexes: Vec::new(),
-    }
+pub(crate) fn show_table(table: &TableSpec) -> wire::TableDeclaration {
+    let mut shown = wire::TableDeclaration::new(&table.name, table.shape.0);
+    shown.converts = table.converts.iter().map(|shape| shape.0).collect();
+    shown
 }
 
 /// Returns the secondary indexes, by table name.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Check, Code, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
+use client::wire::{Code, PlanCheck, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
     Body, Consistency, Contract, FAILED_TIMERS, Feature, PlanApplication, ResolveTimers, Safeguards, TIMERS,
@@ -177,7 +177,7 @@ pub(crate) async fn check_dropped_commands(
     api: &Api,
     plan: &PlanApplication,
     safeguards: &Safeguards,
-) -> Result<Vec<Check>, ApiError> {
+) -> Result<Vec<PlanCheck>, ApiError> {
     let catalog = api.cluster.catalog();
     let nothing = Contract::default();
     let contract = safeguards.contract.as_deref().unwrap_or(&nothing);
@@ -205,10 +205,6 @@ pub(crate) async fn check_dropped_commands(
     if pending.is_truncated {
         warnings.push("there are too many timers to count them all, so more may need a dropped command".to_owned());
     }
-    let check = |what| Check {
-        name: "timers".to_owned(),
-        verdict: Verdict::Warning,
-        what,
-    };
+    let check = |what| PlanCheck::new("timers", Verdict::Warning, what);
     Ok(warnings.into_iter().map(check).collect())
 }

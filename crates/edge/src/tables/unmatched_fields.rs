@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::wire::{Check, Verdict};
+use client::wire::{PlanCheck, Verdict};
 use environment::Instant;
 use machine::{Consistency, Contract, Manifest, MoveProgram, PlanApplication, Safeguards, TableIndex, TableMove};
 use serde_json::Value;
@@ -49,7 +49,7 @@ pub(crate) async fn check(
     plan: &PlanApplication,
     safeguards: &Safeguards,
     moves: &[(String, String)],
-) -> Vec<Check> {
+) -> Vec<PlanCheck> {
     let (catalog, application) = (api.cluster.catalog(), &plan.manifest.application);
     let (Some(active), Some(contract)) = (catalog.active_version(application), &safeguards.contract) else {
         return Vec::new();
@@ -225,7 +225,7 @@ impl Field<'_> {
         child.is_some_and(|child| self.is_in(child, rest))
     }
 
-    fn report(&self, coverage: &BTreeMap<&str, Coverage>) -> Option<Check> {
+    fn report(&self, coverage: &BTreeMap<&str, Coverage>) -> Option<PlanCheck> {
         let of = |source: &Source<'_>| coverage.get(source.table).copied().unwrap_or_default();
         let has_rows = |source: &&Source<'_>| of(source).rows > 0 || !of(source).is_complete;
         let sources: Vec<&Source<'_>> = self.sources.iter().filter(has_rows).collect();
@@ -261,11 +261,7 @@ impl Field<'_> {
         if name.contains('.') {
             what += &format!(". A nested field is written with slashes: {:?}", name.replace('.', "/"));
         }
-        Some(Check {
-            name: "fields".to_owned(),
-            verdict,
-            what,
-        })
+        Some(PlanCheck::new("fields", verdict, what))
     }
 }
 

@@ -94,6 +94,9 @@ async fn all_endpoint_lists_every_change_kind() {
         (json!(10), json!("level"), json!("the cluster's level from 1 to 2")),
     ];
     assert_eq!(shown, expected, "{all}");
+    let fields = |at: usize| json!(["application", "from", "to", "moves_approved"].map(|it| &all["changes"][at][it]));
+    assert_eq!(fields(0), json!(["ledger", 1, 2, false]));
+    assert_eq!(fields(1), json!([null, 1, 2, false]));
     assert_eq!(all["changes"][2], Value::Null);
     // Clients of the first release know only application changes.
     let list = served.http.get("/v1/changes").await.json();

@@ -142,6 +142,8 @@ pub enum ProblemKind {
     CallsFailed,
     /// Pending calls are paused, cannot be sent, or are old.
     CallsDelayed,
+    /// A background task of a node has recently panicked.
+    TaskFailing,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.

@@ -297,12 +297,12 @@ pub fn explain(error: client::Error) -> CliError {
         (Exit::Unreachable, _) if lacks_leader(&error) => {
             "A majority of the voters must be running. `seachange status` shows which are."
         }
-        // The client reports a failed TLS handshake like any other failed connection.
+        (Exit::Unreachable, _) if error.response_code().is_some() => {
+            "A node responded, but cannot serve the request now. Check the cluster with `seachange status`."
+        }
+        // No node responded, so this is the local TLS library's description of the handshake.
         (Exit::Unreachable, _) if error.to_string().contains("certificate") => {
             "Check --ca and --certificate. `seachange cert show FILE` shows the contents of a certificate file."
-        }
-        (Exit::Unreachable, _) if node_code(&error).is_some() => {
-            "A node responded, but cannot serve the request now. Check the cluster with `seachange status`."
         }
         (Exit::Unreachable, _) => "Start a node (seachange serve), or specify the address of a running node with --at.",
         (Exit::OutcomeUnknown, _) => "Check whether the request took effect before you send it again.",
@@ -330,27 +330,12 @@ pub fn explain(error: client::Error) -> CliError {
     CliError::new(exit, message, remedy).with_code(code.name())
 }
 
-/// Returns the error code with which a node responded, if one did. If a request times out after retries, the client
-/// reports the last code only at the end of its message.
-fn node_code(error: &client::Error) -> Option<&str> {
-    match error {
-        client::Error::Problem(problem) => Some(problem.code.name()),
-        client::Error::Unavailable(cause) => trailing_code(cause),
-        client::Error::OutcomeUnknown(_) | client::Error::Unreadable { .. } | client::Error::Invalid(_) => None,
-    }
-}
-
 /// Returns whether a node responded, but no leader with a quorum served the request.
 fn lacks_leader(error: &client::Error) -> bool {
-    let codes = [Code::NotLeader, Code::NoLeader, Code::ReadUnconfirmed];
-    codes.into_iter().any(|code| node_code(error) == Some(code.name()))
-}
-
-/// Returns the error code in parentheses at the end of a message, if there is one.
-fn trailing_code(message: &str) -> Option<&str> {
-    let (_, word) = message.strip_suffix(')')?.rsplit_once(" (")?;
-    let is_code = word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    is_code.then_some(word)
+    matches!(
+        error.response_code(),
+        Some(Code::NotLeader | Code::NoLeader | Code::ReadUnconfirmed)
+    )
 }
 
 /// Formats a problem with exactly one error code.
@@ -362,7 +347,7 @@ fn describe(problem: &Problem) -> String {
         problem.code,
         Code::ChangeRefused | Code::TooLarge | Code::ModuleIncomplete | Code::Unavailable
     );
-    if is_general && trailing_code(&problem.detail).is_some_and(|code| code.contains('_')) {
+    if is_general && super::compat::ends_with_reason(&problem.detail) {
         problem.detail.clone()
     } else {
         problem.to_string()
@@ -375,7 +360,7 @@ fn describe(problem: &Problem) -> String {
 pub fn reason(error: &client::Error) -> String {
     match error {
         // The node's advice to send the request to the leader does not apply: the client has already tried that.
-        client::Error::Unavailable(cause) if trailing_code(cause) == Some(Code::NotLeader.name()) => {
+        client::Error::Unavailable(_) if error.response_code() == Some(Code::NotLeader) => {
             "a node responded, but no leader accepted the request in time".to_owned()
         }
         client::Error::Unavailable(cause) | client::Error::OutcomeUnknown(cause) => cause.clone(),

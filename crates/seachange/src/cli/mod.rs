@@ -1,5 +1,6 @@
 //! Output, exit codes and cluster connections that all commands share.
 
+pub(crate) mod compat;
 pub(crate) mod confirmation;
 pub mod connection;
 pub mod contexts;

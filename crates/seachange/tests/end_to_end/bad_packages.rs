@@ -225,6 +225,78 @@ async fn invalid_manifest_is_rejected_with_reason() {
     fixture.check_ignoring_modules().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn manifest_error_names_its_line() {
+    let fixture = BadInputFixture::new().await;
+    let module = wasm(&counter());
+    let valid = "application = 'counter'; version = 1; module = 'counter.wasm'; endpoints = ['bank']; \
+         [[commands]]; name = 'first'; internal = true; schemas = [{ schema = true }]; \
+         [[commands]]; name = 'count'; versions = [3]; [[tables]]; name = 'a'; [[tables]]; name = 'b'; \
+         [[moves]]; from = 'a'; to = 'b'; fields = ['x']";
+    // A semicolon separates lines, and a comment marks the line with the mistake.
+    for (exit, mistake) in [
+        (1, "[[tables]]; nmae = 'c' #"),
+        (1, "[[commands.schemas]]; file = 'missing.json' #"),
+        (6, "[[tables]]; name = 'a' #"),
+        (6, "[[queries]]; name = 'Total' #"),
+        (6, "[[tables]]; name = 'c'; converts = [1] #"),
+        (
+            6,
+            "[[tables.indexes]]; name = 'i'; fields = ['x']; [[tables.indexes]] #; name = 'j'; fields = []",
+        ),
+        (6, "[[commands.schemas]] #; version = 9; schema = true"),
+        (6, "[[commands.schemas]] #; schema = 1"),
+        (6, "[[commands.upcasts]] #; from = 1; to = 2; program = '.'"),
+        (6, "[[streams]]; name = 'counter.a'; event_version = 0 #"),
+        (
+            6,
+            "[[streams]]; name = 'counter.a'; downcasts = [; { from = 2, to = 1, program = '.' } #; ]",
+        ),
+        (6, "[[expected_differences]]; at = 'nowhere' #"),
+        (6, "[[moves]] #; from = 'c'; to = 'd'"),
+        (6, "[[moves]] #; from = 'c'; to = 'b'; fields = ['y']; document = '.'"),
+        (6, "[[moves]]; from = 'c'; to = 'b'; document = '.'; back = '.[' #"),
+    ] {
+        let manifest = format!("{valid}; {mistake}").replace("; ", "\n");
+        let line = manifest.lines().position(|line| line.ends_with('#')).unwrap() + 1;
+        let directory = package(&manifest, &module);
+        let error = fixture
+            .line
+            .fails(exit, &["app", "install", &text_of(directory.path())]);
+        assert!(
+            error.contains(&format!("line {line}")),
+            "line {line} of {mistake}: {error}"
+        );
+    }
+    fixture.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_plan_identifies_its_cause() {
+    let fixture = BadInputFixture::new().await;
+    for (declarations, field, expected) in [
+        (
+            r#""tables":[{"name":"a"},{"n/me":"b"}]"#,
+            "pointer",
+            "/manifest/tables/1/n~1me",
+        ),
+        (
+            r#""tables":[{"name":"a","shape":0}]"#,
+            "pointer",
+            "/manifest/tables/0/shape",
+        ),
+        (r#""endpoints":["http://bank"]"#, "pointer", "/manifest/endpoints"),
+        (r#""about":"other""#, "reason", "version_not_newer"),
+    ] {
+        let manifest = format!(r#"{{"application":"ledger","version":1,{declarations}}}"#);
+        let plan = format!(r#"{{"manifest":{manifest},"code":{{"native":true}}}}"#);
+        let (_, response) = http(&fixture, "POST", "/v1/changes", plan.as_bytes()).await;
+        let problem: Value = serde_json::from_str(&response).unwrap();
+        assert_eq!(problem[field], expected, "{response}");
+    }
+    fixture.cluster.stop().await;
+}
+
 /// Returns a package of the example ledger with a modified manifest.
 fn ledger(version: u32, change: impl Fn(String) -> String) -> tempfile::TempDir {
     let from = app("ledger-2");

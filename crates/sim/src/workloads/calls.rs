@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::wire::{CallKeys, CommandOutcome, Consistency, ExtendedManifest};
+use client::wire::{AppManifest, CallKeys, CommandOutcome, Consistency};
 use client::{Admin, Client};
 use environment::Environment;
 use host::NativeApplication;
@@ -113,7 +113,7 @@ async fn install(admin: &Admin) -> anyhow::Result<()> {
     if admin.app(APPLICATION).await.is_ok_and(|app| app.in_force.is_some()) {
         return Ok(());
     }
-    let package = Package::extended(ExtendedManifest::from_toml(MANIFEST)?, PackagedCode::Native);
+    let package = Package::new(AppManifest::from_toml(MANIFEST)?, PackagedCode::Native);
     let change = package.plan(admin, &PlanOptions::FINALIZE).await?;
     anyhow::bail!("change {change} has not switched yet")
 }

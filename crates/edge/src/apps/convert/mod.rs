@@ -1,44 +1,28 @@
 //! Conversion of manifests between the public API's types and the log's types.
 //!
 //! The log stores a version as a [`Manifest`] and an optional [`Contract`]. The `read_` functions split an API manifest
-//! into those two, and the `show_` functions reassemble it.
+//! into those two, and the `show_` functions reassemble it in the form that released clients can parse.
 
 mod moves;
 mod schema;
 
 use client::wire::{self, CodeSource, Named, VersionInfo};
-use machine::manifest::{CommandSpec, TableSpec};
+use machine::manifest::{CommandSpec, Error, TableSpec};
 use machine::{
     ApplicationVersion, CommandSchema, Contract, DeclaredDifference, Digest, Downcast, EVENT_VERSION_FIRST,
-    EventContract, Manifest, MeterNumber, Shape, TableIndex, Upcast, Version,
+    EventContract, Manifest, MeterNumber, ParseExpectedError, Shape, TableIndex, Upcast, Version,
 };
 
 use crate::codes::ApiError;
 use crate::tables::spec::{show_indexes, show_table};
 
-/// The part of a manifest that cannot be converted to a contract.
-#[derive(Debug, thiserror::Error)]
-pub enum ContractError {
-    /// An expected difference names an unknown aspect.
-    #[error("{0}")]
-    Aspect(machine::ParseExpectedError),
-    #[error("the move from table {from} to table {to}: {reason}")]
-    Move {
-        from: String,
-        to: String,
-        reason: &'static str,
-    },
-    #[error(transparent)]
-    Config(#[from] serde_json::Error),
-}
-
 /// Converts a manifest to the form stored in the log. The state machine validates it.
-pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
-    let command = |command: wire::CommandSpec| CommandSpec {
+pub(crate) fn read_manifest(manifest: wire::AppManifest) -> Manifest {
+    let command = |command: wire::CommandDeclaration| CommandSpec {
         name: command.name,
         versions: command.versions,
     };
-    let table = |table: wire::TableSpec| TableSpec {
+    let table = |table: wire::TableDeclaration| TableSpec {
         name: table.name,
         shape: Shape(table.shape),
         converts: table.converts.into_iter().map(Shape).collect(),
@@ -58,11 +42,11 @@ pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
 ///
 /// # Errors
 /// Returns a human-readable message if one of those parts is invalid.
-pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract>, ContractError> {
+pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contract>, Error> {
     let streams = manifest.streams.iter();
     let versioned = streams.filter(|stream| stream.event_version != EVENT_VERSION_FIRST);
     let versions = versioned.map(|stream| (stream.name.clone(), stream.event_version));
-    let differences = manifest.expected_differences.iter().map(read_difference);
+    let differences = manifest.expected_differences.iter().enumerate().map(read_difference);
     let contract = Contract {
         // The version that runs the programs is chosen when the plan is applied.
         transform: None,
@@ -75,26 +59,27 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         differences: differences.collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
-        // The caller adds the internal commands and the endpoints, because `wire::Manifest` cannot represent them.
-        internal: Default::default(),
-        endpoints: Default::default(),
+        internal: manifest.internal_commands(),
+        endpoints: manifest.endpoints.clone(),
         config: if manifest.config.is_empty() {
             String::new()
         } else {
-            serde_json::to_string(&manifest.config)?
+            serde_json::to_string(&manifest.config).map_err(|error| Error::new("/config", error.to_string()))?
         },
     };
     Ok((!contract.is_empty()).then_some(contract))
 }
 
-fn read_difference(spec: &wire::DifferenceSpec) -> Result<DeclaredDifference, ContractError> {
+fn read_difference((position, spec): (usize, &wire::DifferenceSpec)) -> Result<DeclaredDifference, Error> {
+    let invalid =
+        |error: ParseExpectedError| Error::new(format!("/expected_differences/{position}/at"), error.to_string());
     Ok(DeclaredDifference {
-        at: spec.at.parse().map_err(ContractError::Aspect)?,
+        at: spec.at.parse().map_err(invalid)?,
         when: spec.when.clone(),
     })
 }
 
-fn upcasts_of(command: &wire::CommandSpec) -> impl Iterator<Item = Upcast> {
+fn upcasts_of(command: &wire::CommandDeclaration) -> impl Iterator<Item = Upcast> {
     command.upcasts.iter().map(|cast| Upcast {
         command: command.name.clone(),
         from: cast.from,
@@ -112,7 +97,7 @@ fn downcasts_of(stream: &wire::StreamSpec) -> impl Iterator<Item = Downcast> {
     })
 }
 
-fn schemas_of(command: &wire::CommandSpec) -> impl Iterator<Item = CommandSchema> {
+fn schemas_of(command: &wire::CommandDeclaration) -> impl Iterator<Item = CommandSchema> {
     command.schemas.iter().map(|spec| CommandSchema {
         command: command.name.clone(),
         version: spec.version,
@@ -121,7 +106,7 @@ fn schemas_of(command: &wire::CommandSpec) -> impl Iterator<Item = CommandSchema
     })
 }
 
-fn indexes_of(table: &wire::TableSpec) -> impl Iterator<Item = TableIndex> {
+fn indexes_of(table: &wire::TableDeclaration) -> impl Iterator<Item = TableIndex> {
     table.indexes.iter().map(|index| TableIndex {
         name: index.name.clone(),
         table: table.name.clone(),
@@ -192,7 +177,7 @@ fn show_manifest(manifest: &Manifest, contract: Option<&Contract>) -> wire::Mani
         module: None,
         commands: manifest.commands.iter().map(command).collect(),
         queries: named(&manifest.queries),
-        tables: manifest.tables.iter().map(show_table).collect(),
+        tables: manifest.tables.iter().map(|table| show_table(table).into()).collect(),
         streams: manifest.streams.iter().map(stream).collect(),
         expected_differences: differences.collect(),
         // Moves and config are returned in separate fields of `VersionInfo`.

@@ -2,20 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{self, MoveSpec};
+use client::wire::{self, MoveDeclaration, MoveSpec};
+use machine::manifest::Error;
 use machine::{Contract, Direction, MoveProgram, TableMove, Version};
 
-use super::{ContractError, pointer};
+use super::pointer;
 
 /// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
 /// move of the remaining fields to the new table of the same name.
 ///
 /// # Errors
 /// Returns a human-readable message if a move has conflicting options.
-pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, ContractError> {
-    let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
+pub(super) fn read(manifest: &wire::AppManifest) -> Result<Vec<TableMove>, Error> {
+    let since = |spec: &MoveDeclaration| Version(spec.since.unwrap_or(manifest.version));
     let mut moves = Vec::new();
-    for spec in &manifest.moves {
+    for (position, spec) in manifest.moves.iter().enumerate() {
         let is_still_declared = manifest.tables.iter().any(|table| table.name == spec.from);
         let leaving = || manifest.moves.iter().filter(|other| other.from == spec.from);
         let has_explicit_move = leaving().any(|other| other.to == spec.from);
@@ -35,19 +36,16 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, Contract
                 back: rest,
             });
         }
-        moves.push(read_one(spec, since(spec))?);
+        moves.push(read_one(position, spec, since(spec))?);
     }
     Ok(moves)
 }
 
-fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, ContractError> {
-    let MoveSpec { from, to, .. } = spec;
-    let invalid = |reason| {
-        Err(ContractError::Move {
-            from: from.clone(),
-            to: to.clone(),
-            reason,
-        })
+fn read_one(position: usize, spec: &MoveDeclaration, since: Version) -> Result<TableMove, Error> {
+    let MoveDeclaration { from, to, .. } = spec;
+    let invalid = |reason: &str| {
+        let reason = format!("the move from table {from} to table {to}: {reason}");
+        Err(Error::new(format!("/moves/{position}"), reason))
     };
     let programs = [&spec.document, &spec.query, &spec.back, &spec.back_query];
     if !spec.fields.is_empty() && programs.iter().any(|programs| programs.is_some()) {
@@ -132,9 +130,9 @@ pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
 mod tests {
     use super::*;
 
-    fn manifest(moves: &str) -> wire::Manifest {
+    fn manifest(moves: &str) -> wire::AppManifest {
         let tables = "[[tables]]\nname = \"resources\"\n[[tables]]\nname = \"properties\"\n";
-        wire::Manifest::from_toml(&format!("application = \"heat\"\nversion = 2\n{tables}{moves}")).unwrap()
+        wire::AppManifest::from_toml(&format!("application = \"heat\"\nversion = 2\n{tables}{moves}")).unwrap()
     }
 
     #[test]
@@ -155,7 +153,7 @@ mod tests {
             ..Contract::default()
         };
         let mut shown = manifest("");
-        shown.moves = show(Some(&contract));
+        shown.moves = show(Some(&contract)).into_iter().map(Into::into).collect();
         assert_eq!(read(&shown).unwrap(), contract.moves);
     }
 
@@ -167,7 +165,7 @@ mod tests {
             "back = \".\"\nback_query = \"a\"",
         ] {
             let programs = manifest(&format!("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\n{both}"));
-            assert!(matches!(read(&programs), Err(ContractError::Move { .. })), "{both}");
+            assert_eq!(read(&programs).unwrap_err().pointer, "/moves/0", "{both}");
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Plans and steps of application changes.
 
 use bytes::Bytes;
-use client::wire::{self, Code, ExtendedPlanRequest, Planned, StepRequest};
+use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
 use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step};
 use serde::{Deserialize, Serialize};
 
 use crate::apps::{convert, manifest_depth, programs, rehearsal};
 use crate::codes::ApiError;
 use crate::http::check_numbers;
-use crate::http::json::parse;
+use crate::http::json::{locate_error, parse};
 use crate::service::{Api, Call, Encoded, Operation, Written};
 use crate::tables::overlapping_moves;
 
@@ -26,7 +26,7 @@ const STEPS: [(&str, Step); 5] = [
     ("abort", Step::Abort),
 ];
 
-impl Operation for ExtendedPlanRequest {
+impl Operation for ChangePlan {
     fn encode(&self) -> Result<Encoded, ApiError> {
         let encoded = Encoded::json("/v1/changes".to_owned(), self, "a plan")?;
         // The parser limits the nesting depth, which keeps the stored manifest readable.
@@ -36,34 +36,40 @@ impl Operation for ExtendedPlanRequest {
 }
 
 /// Plans the installation or upgrade of an application.
-pub(crate) async fn plan(api: &Api, call: Call<ExtendedPlanRequest>) -> Result<Written<Planned>, ApiError> {
+pub(crate) async fn plan(api: &Api, call: Call<ChangePlan>) -> Result<Written<Planned>, ApiError> {
     let (plan, safeguards) = read_plan(api, call.input)?;
-    // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
-    plan.manifest
-        .check()
-        .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
+    // Apply repeats these checks on every node. Checking here keeps an invalid manifest out of the log.
+    let invalid = |error| invalid_manifest(Code::ManifestInvalid, &error);
+    plan.manifest.check().map_err(invalid)?;
     overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
+    if let Some(contract) = &safeguards.contract {
+        contract.check(&plan.manifest).map_err(invalid)?;
+    }
     programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
     api.propose_plan(call.request, plan_entry(plan, safeguards)).await
 }
 
+fn invalid_manifest(code: Code, error: &machine::manifest::Error) -> ApiError {
+    ApiError::new(code, format!("{error}; the request had no effect")).in_manifest(&error.pointer)
+}
+
 /// Parses the body of a plan or a dry run.
-pub(crate) fn parse_plan(body: &Bytes) -> Result<ExtendedPlanRequest, ApiError> {
-    parse(body, PLAN_FORM)
+pub(crate) fn parse_plan(body: &Bytes) -> Result<ChangePlan, ApiError> {
+    parse(body, PLAN_FORM).map_err(|error| error.with_pointer(locate_error::<ChangePlan>(body)))
 }
 
 /// Validates a plan, and converts it to the form that the log stores.
-pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(PlanApplication, Safeguards), ApiError> {
-    let plan = request.plan;
+pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication, Safeguards), ApiError> {
     manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
-    for command in &plan.manifest.commands {
+    for (outer, command) in plan.manifest.commands.iter().enumerate() {
         let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
-        if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
+        if let Some((inner, spec)) = command.schemas.iter().enumerate().find(|(_, spec)| !is_schema(spec)) {
             return Err(ApiError::malformed(format!(
                 "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
                      request had no effect",
                 spec.version, command.name
-            )));
+            ))
+            .in_manifest(&format!("/commands/{outer}/schemas/{inner}")));
         }
     }
     check_numbers([plan.confirm_within_ms, plan.refusals_max])?;
@@ -75,8 +81,7 @@ pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(Plan
             requested.differences_max,
         ])?;
     }
-    let contract = convert::read_contract(&plan.manifest)
-        .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
+    let contract = convert::read_contract(&plan.manifest).map_err(|error| invalid_manifest(Code::Malformed, &error))?;
     let mut safeguards = Safeguards {
         confirm_within_ms: plan.confirm_within_ms,
         revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
@@ -89,12 +94,6 @@ pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(Plan
     };
     // `thorough` matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
-    if !request.internal_commands.is_empty() {
-        safeguards.contract.get_or_insert_default().internal = request.internal_commands;
-    }
-    if !request.endpoints.is_empty() {
-        safeguards.contract.get_or_insert_default().endpoints = request.endpoints;
-    }
     let plan = PlanApplication {
         manifest: convert::read_manifest(plan.manifest),
         code: convert::read_code(plan.code, api.meter)?,

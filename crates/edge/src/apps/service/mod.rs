@@ -12,7 +12,7 @@ pub(crate) use modules::{Module, admit_module, store_module};
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use client::wire::{Code, ExtendedPlanRequest};
+    use client::wire::{ChangePlan, Code};
     use machine::{ChangeId, Digest, Step};
     use serde_json::json;
 
@@ -58,9 +58,9 @@ mod tests {
     fn plan_has_the_depth_limit_of_its_route() {
         let encode_nested = |depth: usize| {
             let plan = json!({"manifest": {"application": "a", "version": 1}, "code": {"native": true}});
-            let mut plan: ExtendedPlanRequest = parse_plan(&plan.to_string().into()).unwrap();
+            let mut plan: ChangePlan = parse_plan(&plan.to_string().into()).unwrap();
             let value = (0..depth).fold(json!(true), |inner, _| json!([inner]));
-            plan.plan.manifest.config.insert("rule".to_owned(), value);
+            plan.manifest.config.insert("rule".to_owned(), value);
             encode(&plan).map(drop)
         };
         assert_eq!(encode_nested(100), Ok(()));

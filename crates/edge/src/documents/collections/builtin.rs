@@ -1,6 +1,6 @@
 //! The built-in `documents` application: which module a cluster runs, and the manifests that are derived from it.
 
-use client::wire::{Code, CodeSource, ExtendedPlanRequest, Manifest, PlanRequest, TableSpec};
+use client::wire::{AppManifest, ChangePlan, Code, CodeSource, TableDeclaration};
 use machine::limits::CONTRACT_BYTES_MAX;
 use machine::{Catalog, Feature, TIMERS};
 use serde_json::{Map, Value};
@@ -23,19 +23,10 @@ impl Release {
     }
 
     /// Returns the plan that activates `manifest` with this module.
-    pub fn plan(&self, manifest: Manifest) -> ExtendedPlanRequest {
-        let plan = PlanRequest {
-            manifest,
-            code: CodeSource::module(self.digest.to_string()),
-            finalize: true,
-            confirm_within_ms: None,
-            revert_on_trap: None,
-            refusals_max: None,
-            allow_breaking: None,
-            rehearse: None,
-            verify_data: false,
-        };
-        ExtendedPlanRequest::new(plan, self.internal_commands.clone())
+    pub fn plan(&self, manifest: AppManifest) -> ChangePlan {
+        let mut plan = ChangePlan::new(manifest, CodeSource::module(self.digest.to_string()));
+        plan.finalize = true;
+        plan
     }
 }
 
@@ -57,7 +48,7 @@ impl Documents {
 
     /// Returns the built-in manifest with the tables and configuration of the active version. Other versions are not
     /// read.
-    fn active_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
+    fn active_manifest(&self, catalog: &Catalog) -> Result<Option<AppManifest>, ApiError> {
         let Some(active) = catalog
             .active_version(APPLICATION)
             .filter(|_| !self.is_foreign(catalog))
@@ -66,27 +57,27 @@ impl Documents {
         };
         let contract = catalog.contract(APPLICATION, active.manifest.version);
         let mut indexes = spec::show_indexes(contract);
-        let tables = active.manifest.tables.iter().map(|table| TableSpec {
-            indexes: indexes.remove(&table.name).unwrap_or_default(),
-            ..spec::show_table(table)
+        let tables = active.manifest.tables.iter().map(|table| {
+            let mut table = spec::show_table(table);
+            table.indexes = indexes.remove(&table.name).unwrap_or_default();
+            table
         });
         let mut config = parse_config(contract.map_or("", |contract| &contract.config))?;
         // Do not carry over the timers. They are set only once, when their version becomes active.
         config.remove(TIMERS);
         config.retain(|name, _| !name.starts_with(INDEXED));
-        Ok(Some(Manifest {
-            tables: tables.collect(),
-            config,
-            ..self.release(catalog).manifest.clone()
-        }))
+        let mut manifest = self.release(catalog).manifest.clone();
+        manifest.tables = tables.collect();
+        manifest.config = config;
+        Ok(Some(manifest))
     }
 
     /// Applies `alter` to the active manifest. Returns `None` if neither the manifest nor the module would change.
     pub(super) fn next_manifest(
         &self,
         catalog: &Catalog,
-        alter: &(dyn Fn(&mut Manifest) + Send + Sync),
-    ) -> Result<Option<Manifest>, ApiError> {
+        alter: &(dyn Fn(&mut AppManifest) + Send + Sync),
+    ) -> Result<Option<AppManifest>, ApiError> {
         if !catalog.has(Feature::Config) {
             let detail = format!(
                 "collections require cluster level {}, so the request had no effect: raise the level first \
@@ -105,7 +96,7 @@ impl Documents {
             return Ok(None);
         }
         let own_tables = release.manifest.tables.iter();
-        let missing: Vec<TableSpec> = own_tables
+        let missing: Vec<TableDeclaration> = own_tables
             .filter(|table| !has(&manifest, &table.name))
             .cloned()
             .collect();
@@ -137,7 +128,7 @@ impl Documents {
 
 /// Records in the configuration which collections have an index, so that the module rejects duplicate JSON keys in
 /// their documents.
-fn list_indexed(manifest: &mut Manifest) {
+fn list_indexed(manifest: &mut AppManifest) {
     let mut config = manifest.config.clone();
     let indexed = manifest.tables.iter().filter(|table| !table.indexes.is_empty());
     config.extend(indexed.map(|table| (format!("{INDEXED}{}", table.name), Value::Bool(true))));
@@ -180,7 +171,7 @@ impl Api {
     }
 
     /// Returns the manifest that defines the collections, or `None` if the application is not installed.
-    pub(super) fn collections_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
+    pub(super) fn collections_manifest(&self, catalog: &Catalog) -> Result<Option<AppManifest>, ApiError> {
         let documents = self.documents.as_ref();
         documents.map_or(Ok(None), |documents| documents.active_manifest(catalog))
     }

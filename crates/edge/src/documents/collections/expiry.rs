@@ -6,7 +6,7 @@
 //! - `/former/COLLECTION` lists earlier values of `expire_after_ms`. The module needs them to tell which expiry times
 //!   of rows written by 0.2.0 came from a rule.
 
-use client::wire::{Code, CollectionRules, Manifest};
+use client::wire::{AppManifest, Code, CollectionRules, ErrorBody};
 use machine::limits::CONTRACT_BYTES_MAX;
 use machine::{Catalog, Consistency, Feature, Read, TIMERS};
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ pub(super) async fn set_rules(
     let catalog = api.cluster.catalog();
     let exists = exists(&catalog, name);
     let is_new_rule = before != rules.expire_after_ms;
-    let put = |manifest: &mut Manifest| put_collection(manifest, name, rules);
+    let put = |manifest: &mut AppManifest| put_collection(manifest, name, rules);
     if !catalog.has(Feature::DocumentsUpgrade) {
         let mut changed = change(api, context, &put).await?;
         changed.warnings.extend((exists && is_new_rule).then(|| {
@@ -81,7 +81,7 @@ pub(super) async fn set_rules(
         None => {}
     }
     let shortens = impact.as_ref().is_some_and(|impact| impact.shortened > 0);
-    let alter = |manifest: &mut Manifest| {
+    let alter = |manifest: &mut AppManifest| {
         // Documents that were written since the preview follow the new rule too, unless the previewed rule was replaced meanwhile.
         let active = rule(&manifest.config, name, EXPIRE_AFTER);
         if has(manifest, name) && (shortens || (is_new_rule && active == before)) {
@@ -129,7 +129,7 @@ fn unconfirmed(name: &str, impact: &ExpiryImpact, shows_counts: bool) -> ApiErro
     };
     let detail =
         format!("the rule was not changed: {effect}. To confirm, repeat the request with ?shorten_expiry=true");
-    ApiError::new(Code::ChangeRefused, detail)
+    ApiError::new(Code::ChangeRefused, detail).with_reason(ErrorBody::EXPIRY_SHORTENED)
 }
 
 async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpact, ApiError> {
@@ -174,7 +174,7 @@ async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError>
 
 /// Adds the timers and former rules that the differences between two manifests require. These timers never make a
 /// document expire earlier.
-pub(super) fn follow_rules(catalog: &Catalog, active: &Manifest, next: &mut Manifest) {
+pub(super) fn follow_rules(catalog: &Catalog, active: &AppManifest, next: &mut AppManifest) {
     for name in collections(active) {
         if !has(next, &name) {
             next.config.remove(&former_key(&name));
@@ -197,7 +197,7 @@ pub(super) fn follow_rules(catalog: &Catalog, active: &Manifest, next: &mut Mani
 
 /// Records the expiry rules that collections had under the module of 0.2.0. That module did not recompute expiry times
 /// when a rule changed, so documents may still have times from those rules.
-pub(super) fn adopt_history(catalog: &Catalog, next: &mut Manifest) {
+pub(super) fn adopt_history(catalog: &Catalog, next: &mut AppManifest) {
     let mut adopted = next.clone();
     let names = collections(next);
     let contracts = catalog.contracts.get(APPLICATION).into_iter().flatten();
@@ -217,7 +217,7 @@ pub(super) fn adopt_history(catalog: &Catalog, next: &mut Manifest) {
     }
 }
 
-fn collections(manifest: &Manifest) -> Vec<String> {
+fn collections(manifest: &AppManifest) -> Vec<String> {
     let names = manifest.tables.iter().map(|table| &table.name);
     names.filter(|name| !is_internal_table(name)).cloned().collect()
 }
@@ -234,7 +234,7 @@ fn timer_key(collection: &str) -> String {
     format!("expiry/{collection}")
 }
 
-pub(super) fn add_former(manifest: &mut Manifest, collection: &str, rule: u64) {
+pub(super) fn add_former(manifest: &mut AppManifest, collection: &str, rule: u64) {
     let former = manifest.config.entry(former_key(collection));
     if let Value::Array(former) = former.or_insert_with(|| json!([])) {
         former.retain(|known| *known != rule);
@@ -251,16 +251,16 @@ fn recompute(collection: &str, confirmed: Option<u64>) -> Value {
     json!({"at_ms": 0, "command": "recompute_expiry", "version": 1, "payload": payload})
 }
 
-pub(super) fn cancel_recomputation(manifest: &mut Manifest, collection: &str) {
+pub(super) fn cancel_recomputation(manifest: &mut AppManifest, collection: &str) {
     set_timer(manifest, &timer_key(collection), Value::Null);
 }
 
-pub(super) fn extend_documents(manifest: &mut Manifest, collection: &str) {
+pub(super) fn extend_documents(manifest: &mut AppManifest, collection: &str) {
     set_timer(manifest, &timer_key(collection), recompute(collection, None));
 }
 
 /// Adds a timer to the manifest, unless it already has one with this key. A `null` timer cancels a pending one.
-pub(super) fn set_timer(manifest: &mut Manifest, key: &str, timer: Value) {
+pub(super) fn set_timer(manifest: &mut AppManifest, key: &str, timer: Value) {
     if let Value::Object(timers) = manifest.config.entry(TIMERS).or_insert_with(|| json!({})) {
         timers.entry(key).or_insert(timer);
     }

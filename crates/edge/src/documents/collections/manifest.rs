@@ -1,6 +1,6 @@
 //! The representation of collections in the manifest: one table each, with the rules in the configuration.
 
-use client::wire::{Code, Collection, CollectionRules, IndexSpec, Manifest, TableSpec};
+use client::wire::{AppManifest, Code, Collection, CollectionRules, IndexSpec, TableDeclaration};
 use machine::Catalog;
 use serde_json::json;
 
@@ -41,7 +41,7 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     }
 }
 
-pub(super) fn has(manifest: &Manifest, name: &str) -> bool {
+pub(super) fn has(manifest: &AppManifest, name: &str) -> bool {
     manifest.tables.iter().any(|table| table.name == name)
 }
 
@@ -60,11 +60,11 @@ pub(crate) fn rules_of(api: &Api, catalog: &Catalog, name: &str) -> Result<Optio
     Ok(collections_of(&manifest).pop().map(|collection| collection.rules))
 }
 
-pub(super) fn collections_of(manifest: &Manifest) -> Vec<Collection> {
+pub(super) fn collections_of(manifest: &AppManifest) -> Vec<Collection> {
     let collections = manifest.tables.iter().filter(|table| {
         !is_internal_table(&table.name) && !manifest.config.get(&table.name).is_some_and(permanent_drop::is_marker)
     });
-    let show = |table: &TableSpec| {
+    let show = |table: &TableDeclaration| {
         let rules = manifest.config.get(&table.name).cloned().unwrap_or_default();
         let outside = |index: &IndexSpec| IndexSpec {
             fields: index.fields.iter().map(|field| outer_field(field)).collect(),
@@ -90,7 +90,7 @@ fn outer_field(field: &str) -> String {
 }
 
 /// Adds a collection with these rules to the manifest, replacing any collection of the same name.
-pub(super) fn put_collection(manifest: &mut Manifest, name: &str, rules: &CollectionRules) {
+pub(super) fn put_collection(manifest: &mut AppManifest, name: &str, rules: &CollectionRules) {
     let inside = |index: &IndexSpec| IndexSpec {
         fields: index
             .fields
@@ -99,12 +99,8 @@ pub(super) fn put_collection(manifest: &mut Manifest, name: &str, rules: &Collec
             .collect(),
         ..index.clone()
     };
-    let table = TableSpec {
-        name: name.to_owned(),
-        shape: SHAPE,
-        converts: Vec::new(),
-        indexes: rules.indexes.iter().map(inside).collect(),
-    };
+    let mut table = TableDeclaration::new(name, SHAPE);
+    table.indexes = rules.indexes.iter().map(inside).collect();
     match manifest.tables.iter_mut().find(|table| table.name == name) {
         Some(known) => *known = table,
         None => manifest.tables.push(table),
@@ -120,7 +116,7 @@ pub(super) fn put_collection(manifest: &mut Manifest, name: &str, rules: &Collec
     }
 }
 
-pub(super) fn remove_collection(manifest: &mut Manifest, name: &str) {
+pub(super) fn remove_collection(manifest: &mut AppManifest, name: &str) {
     manifest.tables.retain(|table| table.name != name);
     manifest.config.remove(&migrated::marker_key(name));
     manifest.config.remove(name);

@@ -3,7 +3,7 @@
 //! The configuration has a marker for each collection that a migration created. A collection is dropped only if it has
 //! that marker, still has the rules that it was created with, and is empty.
 
-use client::wire::{Code, CollectionRules, IndexSpec, Manifest};
+use client::wire::{AppManifest, Code, CollectionRules, IndexSpec};
 use machine::limits::CONTRACT_BYTES_MAX;
 use machine::migration::model::replication::Replication;
 use machine::{Catalog, ChangeId, Consistency, Digest, MigrationTable, Stage, Subject};
@@ -47,7 +47,7 @@ pub(crate) async fn create(
     }
     permanent_drop::require_finished(api, context, name).await?;
     let (index, _) = api.fresh_catalog().await?;
-    let add = |manifest: &mut Manifest| {
+    let add = |manifest: &mut AppManifest| {
         if has(manifest, name) {
             return;
         }
@@ -129,7 +129,7 @@ pub(crate) async fn drop_when_empty(api: &Api, context: &RequestContext, names: 
             }
             api.environment.sleep(REROUTE_PAUSE).await;
         }
-        let remove = |manifest: &mut Manifest| remove_collection(manifest, name);
+        let remove = |manifest: &mut AppManifest| remove_collection(manifest, name);
         if !change(api, context, &remove).await?.done {
             return Err(unfinished(name));
         }
@@ -173,7 +173,7 @@ pub(super) async fn drop_pending(api: &Api) -> Result<(), ApiError> {
     for name in pending(&catalog) {
         collections.push((is_empty(api, &name).await?, name));
     }
-    let alter = |manifest: &mut Manifest| {
+    let alter = |manifest: &mut AppManifest| {
         for (is_empty, name) in &collections {
             manifest.config.remove(&marker_key(name));
             if *is_empty {

@@ -9,7 +9,7 @@
 //! The module of 0.2.0 has neither the marker nor the timer. At level 2 the request therefore validates the drop, deletes the data
 //! and then plans the drop.
 
-use client::wire::{Code, CollectionRules, CommandOutcome, Manifest};
+use client::wire::{AppManifest, Code, CollectionRules, CommandOutcome};
 use machine::change::preview;
 use machine::{Catalog, Consistency, Feature, TIMERS};
 use serde_json::{Value, json};
@@ -54,7 +54,7 @@ pub(super) fn is_any_pending(catalog: &Catalog) -> bool {
 }
 
 /// Rejects a manifest that would end a pending drop, and so leave some of the data behind.
-pub(super) fn check_preserved(catalog: &Catalog, next: &Manifest) -> Result<(), ApiError> {
+pub(super) fn check_preserved(catalog: &Catalog, next: &AppManifest) -> Result<(), ApiError> {
     let is_ended = |name: &String| !next.config.get(name).is_some_and(is_marker);
     let ended = pending(catalog).into_iter().find(is_ended);
     ended.map_or(Ok(()), |name| Err(still_deleting(&name)))
@@ -80,7 +80,7 @@ pub(super) async fn run(api: &Api, context: &RequestContext, name: &str) -> Resu
     Ok(Changed::new(changed.change, done))
 }
 
-fn mark(manifest: &mut Manifest, name: &str) {
+fn mark(manifest: &mut AppManifest, name: &str) {
     if !has(manifest, name) {
         return;
     }
@@ -146,7 +146,7 @@ pub(super) async fn finish_pending(api: &Api) -> Result<(), ApiError> {
 /// Returns a manifest that advances the pending drops that have no timer, or `None` if there are none or the manifest
 /// cannot be planned now. The manifest removes the empty tables, and sets a timer for each of the others. Its version
 /// number makes the plan conditional on `catalog`.
-async fn next_step(api: &Api, catalog: &Catalog) -> Option<Manifest> {
+async fn next_step(api: &Api, catalog: &Catalog) -> Option<AppManifest> {
     let (mut empty, mut stalled) = (Vec::new(), Vec::new());
     for name in pending(catalog) {
         // Wait for the timer to finish. A table that appears empty can still have expired rows, which only the timer
@@ -163,7 +163,7 @@ async fn next_step(api: &Api, catalog: &Catalog) -> Option<Manifest> {
     if empty.is_empty() && stalled.is_empty() {
         return None;
     }
-    let alter = |manifest: &mut Manifest| {
+    let alter = |manifest: &mut AppManifest| {
         empty.iter().for_each(|name| remove_collection(manifest, name));
         stalled.iter().for_each(|name| mark(manifest, name));
     };
@@ -187,7 +187,7 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
 }
 
 /// Returns the error with which apply would reject the manifest.
-fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), ApiError> {
+fn check_plan(api: &Api, catalog: &Catalog, manifest: AppManifest) -> Result<(), ApiError> {
     let (plan, safeguards) = read_plan(api, api.builtin()?.release(catalog).plan(manifest))?;
     let checks = preview(catalog, &plan, &safeguards).checks;
     let mut refused = checks
@@ -199,7 +199,7 @@ fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), Ap
 }
 
 async fn run_at_level_2(api: &Api, context: &RequestContext, name: &str) -> Result<Changed, ApiError> {
-    let remove = |manifest: &mut Manifest| remove_collection(manifest, name);
+    let remove = |manifest: &mut AppManifest| remove_collection(manifest, name);
     let (_, catalog) = api.fresh_catalog().await?;
     let manifest = api.builtin()?.next_manifest(&catalog, &remove)?;
     check_plan(api, &catalog, manifest.ok_or_else(|| unknown(name))?)?;

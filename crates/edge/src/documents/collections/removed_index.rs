@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::wire::{Code, CollectionList, IndexSpec, Manifest};
+use client::wire::{Code, CollectionList, IndexSpec, AppManifest};
 use client::{Admin, Error, Options};
 use environment::{Instant, timeout};
 use machine::{Body, Catalog, ChangeId, ControlMigration, MigrationTable, PlanMigration};
@@ -14,6 +14,7 @@ use machine::{Body, Catalog, ChangeId, ControlMigration, MigrationTable, PlanMig
 use super::manifest::rules_of;
 use super::{APPLICATION, next_version, takeover, upgrade};
 use crate::codes::ApiError;
+use crate::compat::violated_index;
 use crate::limits::OTHER_CLUSTER_TIME_MAX;
 use crate::service::Api;
 
@@ -104,13 +105,6 @@ fn blocked(catalog: &Catalog) -> Vec<Blocked<'_>> {
     found
 }
 
-/// Returns the name of the unique index that the reason for a blocked row ends with. Released levels record only this text.
-fn violated_index(reason: &str) -> Option<&str> {
-    let (_, rest) = reason.rsplit_once(" unique index ")?;
-    rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_')
-        .next()
-}
-
 /// Returns whether the source has the collection, but no unique index on the fields of `index`.
 async fn is_removed_at_source(api: &Api, blocked: &Blocked<'_>, index: &IndexSpec) -> Result<bool, ApiError> {
     let request = async {
@@ -130,7 +124,7 @@ async fn is_removed_at_source(api: &Api, blocked: &Blocked<'_>, index: &IndexSpe
 /// Plans the removal of the index, and returns whether that was possible. Apply refuses the plan if `catalog` is outdated.
 async fn remove(api: &Api, catalog: &Catalog, blocked: &Blocked<'_>) -> Result<bool, ApiError> {
     let (collection, index) = (&blocked.table.to, blocked.index);
-    let alter = |manifest: &mut Manifest| {
+    let alter = |manifest: &mut AppManifest| {
         for table in manifest.tables.iter_mut().filter(|table| table.name == *collection) {
             table.indexes.retain(|known| known.name != index);
         }

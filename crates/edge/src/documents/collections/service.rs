@@ -1,7 +1,7 @@
 //! The workflows that create, change and drop collections. Each one plans changes of the `documents` application on the
 //! client's behalf, and waits for them.
 
-use client::wire::{Code, CollectionRules, Manifest, Planned};
+use client::wire::{AppManifest, Code, CollectionRules, Planned};
 use machine::{Action, Catalog, ChangeId, Consistency, Feature, Level, Read, ReadValue, Right, Stage, Step};
 use serde::de::DeserializeOwned;
 
@@ -113,7 +113,7 @@ pub(crate) async fn require_with(
         return Ok(());
     }
     permanent_drop::require_finished(api, context, name).await?;
-    let add = |manifest: &mut Manifest| {
+    let add = |manifest: &mut AppManifest| {
         if !has(manifest, name) {
             put_collection(manifest, name, rules);
         }
@@ -162,7 +162,7 @@ pub(crate) async fn require_current_module(api: &Api, feature: &str, code: Code)
 pub(super) async fn change(
     api: &Api,
     context: &RequestContext,
-    alter: &(dyn Fn(&mut Manifest) + Send + Sync),
+    alter: &(dyn Fn(&mut AppManifest) + Send + Sync),
 ) -> Result<Changed, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
@@ -207,7 +207,7 @@ pub(super) async fn plan(
     api: &Api,
     context: &RequestContext,
     catalog: &Catalog,
-    manifest: Manifest,
+    manifest: AppManifest,
 ) -> Result<ChangeId, ApiError> {
     let release = api.builtin()?.release(catalog);
     if !release.is_active(catalog) {

@@ -1,6 +1,6 @@
 //! The rules of collections in a takeover.
 
-use client::wire::{ApplicationInfo, Code, CollectionRules, IndexSpec, Manifest};
+use client::wire::{AppManifest, ApplicationInfo, Code, CollectionRules, IndexSpec};
 use machine::{Catalog, ChangeId, Feature, MigrationTable};
 
 use super::expiry;
@@ -60,7 +60,7 @@ pub(crate) async fn adopt_rules(
             .filter(|rule| Some(*rule) != collection.rules.expire_after_ms)
             .collect()
     };
-    let alter = |manifest: &mut Manifest| {
+    let alter = |manifest: &mut AppManifest| {
         for own in collections_of(manifest) {
             let Some(collection) = followed.iter().find(|collection| collection.to == own.name) else {
                 continue;

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use client::wire::{Code, ExtendedPlanRequest};
+use client::wire::{ChangePlan, Code};
 use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Catalog, Decision, Feature, ModuleChunk};
@@ -29,9 +29,12 @@ const BACKOFF_MAX: Duration = Duration::from_secs(600);
 /// Starts the task that upgrades the module. It ends when the node stops.
 pub(crate) fn start(api: &Api) {
     let task = api.clone();
-    api.environment.spawn("documents-upgrade", async move {
-        if let Some(documents) = &task.documents {
-            task.stopping.unless_triggered(run(&task, documents)).await;
+    api.environment.spawn_restarting("documents-upgrade", move || {
+        let task = task.clone();
+        async move {
+            if let Some(documents) = &task.documents {
+                task.stopping.unless_triggered(run(&task, documents)).await;
+            }
         }
     });
 }
@@ -121,7 +124,7 @@ async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
 }
 
 /// Plans a change on behalf of the leader itself, not of a client.
-pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), ApiError> {
+pub(super) async fn propose_plan(api: &Api, plan: ChangePlan) -> Result<(), ApiError> {
     let (plan, safeguards) = read_plan(api, plan)?;
     commit(api, plan_entry(plan, safeguards)).await
 }

@@ -4,9 +4,9 @@
 //! undo. Both steps are therefore skipped if the command is expected to fail. In a session the command is always
 //! submitted, because only apply can return the response to an earlier attempt and record the response to this attempt.
 
-use client::wire::{Blob, Code, CommandOutcome, DocumentWritten};
+use client::wire::{Blob, Code, CommandOutcome, DocumentWritten, ErrorBody};
 use machine::limits::COMMAND_BYTES_MAX;
-use machine::{Cause, Consistency, Failure, Index};
+use machine::{Consistency, Index};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -14,6 +14,7 @@ use super::{as_unknown_collection, first_write, read_row};
 use crate::apps::service::{Command, submit};
 use crate::blobs::upload::Upload;
 use crate::codes::{self, ApiError};
+use crate::compat;
 use crate::documents::collections::{self, APPLICATION, manifest, schema};
 use crate::documents::input;
 use crate::documents::write_request::{DocumentHow, DocumentWrite};
@@ -137,14 +138,10 @@ async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrit
 }
 
 fn is_missing_collection(error: &ApiError, collection: &str) -> bool {
-    // Compare the message too, because the module of 0.2.0 uses the same code for a key or row that exceeds its size
-    // limit.
-    let name = collection.to_owned();
-    let missing_table = Failure::from(Cause::UndeclaredTable { name });
-    // A leader or successor that runs 0.2.0 reports the `Display` form of the message, so accept both forms.
-    let messages = [missing_table.message(), missing_table.to_string()];
-    error.code() == Code::UnknownApplication
-        || (error.code() == Code::ApplicationMisuse && messages.contains(&error.0.detail))
+    match &error.0.reason {
+        Some(reason) => reason == ErrorBody::UNDECLARED_TABLE,
+        None => error.code() == Code::UnknownApplication || compat::is_undeclared_table(error, collection),
+    }
 }
 
 fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], error: ApiError) -> ApiError {
@@ -184,16 +181,19 @@ fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use machine::{Cause, Failure};
+
     use super::*;
 
     #[test]
     fn missing_table_is_recognized_from_any_release() {
         let failure = Failure::from(Cause::UndeclaredTable { name: "books".into() });
         let released = ApiError::new(Code::ApplicationMisuse, failure.to_string());
-        for error in [codes::from_failure(&failure, Index(1)), released] {
-            assert!(is_missing_collection(&error, "books"));
-            assert!(!is_missing_collection(&error, "films"));
-        }
+        assert!(is_missing_collection(&released, "books"));
+        assert!(!is_missing_collection(&released, "films"));
+        let mut current = codes::from_failure(&failure, Index(1));
+        current.0.detail = "reworded".into();
+        assert!(is_missing_collection(&current, "books"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! after a timeout.
 
 use client::Admin;
-use client::wire::{ApplicationInfo, ChangeRecord, CodeSource, VersionInfo};
+use client::wire::{AppManifest, ApplicationInfo, ChangeRecord, CodeSource};
 
 use super::package::{Package, PackagedCode};
 
@@ -23,13 +23,10 @@ pub(super) async fn find(
 ) -> anyhow::Result<Option<AlreadyDeployed>> {
     let version = package.manifest.version;
     let mut versions = app.versions.iter();
-    if !versions.any(|known| known.manifest.version == version && is_same(known, package)) {
+    let Some(known) = versions.find(|known| known.manifest.version == version) else {
         return Ok(None);
-    }
-    let mut declared = admin.internal_commands(&app.name).await?;
-    if declared.versions.remove(&version).unwrap_or_default() != package.internal_commands
-        || declared.endpoints.remove(&version).unwrap_or_default() != package.endpoints
-    {
+    };
+    if !is_same(&admin.manifest(known).await?, &known.code, package) {
         return Ok(None);
     }
     if app.in_force == Some(version) {
@@ -45,8 +42,8 @@ pub(super) async fn find(
     Ok((change.to == version).then_some(AlreadyDeployed::InProgress(id)))
 }
 
-fn is_same(known: &VersionInfo, package: &Package) -> bool {
-    let has_code = match (&known.code, &package.code) {
+fn is_same(manifest: &AppManifest, code: &CodeSource, package: &Package) -> bool {
+    let has_code = match (code, &package.code) {
         (CodeSource::Module { digest, .. }, PackagedCode::Module(module)) => {
             *digest == machine::Digest::of(module).to_string()
         }
@@ -55,8 +52,8 @@ fn is_same(known: &VersionInfo, package: &Package) -> bool {
     };
     let contract = |manifest| edge::read_contract(manifest).ok().map(Option::unwrap_or_default);
     has_code
-        && edge::read_manifest(known.manifest.clone()) == edge::read_manifest(package.manifest.clone())
-        && contract(&known.planned()) == contract(&package.manifest)
+        && edge::read_manifest(manifest.clone()) == edge::read_manifest(package.manifest.clone())
+        && contract(manifest) == contract(&package.manifest)
 }
 
 #[cfg(test)]
@@ -69,17 +66,17 @@ mod tests {
     fn same_version_requires_same_module_and_manifest() {
         let module = b"\0asm".to_vec();
         let digest = machine::Digest::of(&module).to_string();
-        let known = json!({"manifest": {"application": "a", "version": 1}, "code": {"module": digest, "meter": 1}});
-        let known: VersionInfo = serde_json::from_value(known).unwrap();
+        let known = AppManifest::new("a", 1);
+        let code = CodeSource::module(digest);
         let package = |about: &str, module: &[u8]| {
             let manifest = json!({"application": "a", "version": 1, "about": about, "module": "a.wasm"});
             Package::new(
-                serde_json::from_value(manifest).unwrap(),
+                serde_json::from_value::<AppManifest>(manifest).unwrap(),
                 PackagedCode::Module(module.to_vec()),
             )
         };
-        assert!(is_same(&known, &package("", &module)));
-        assert!(!is_same(&known, &package("other", &module)));
-        assert!(!is_same(&known, &package("", b"\0asm2")));
+        assert!(is_same(&known, &code, &package("", &module)));
+        assert!(!is_same(&known, &code, &package("other", &module)));
+        assert!(!is_same(&known, &code, &package("", b"\0asm2")));
     }
 }

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{ChangeRecord, ExtendedManifest, Stage};
+use client::wire::{ChangeRecord, Stage};
 use environment::Environment;
 use machine::Digest;
 
 use super::change_progress::Watch;
+use super::manifest_file::ManifestFile;
 use super::package::{Package, PlanOptions};
 use super::project::{self, Language};
 use crate::cli::connection::{ClusterFlags, explained};
@@ -111,9 +112,8 @@ impl Arguments {
 
     /// Marks the build's own outputs in the source directory as seen, so that they do not trigger another build.
     fn ignore_build_outputs(&self, seen: &mut Sources) {
-        let manifest = std::fs::read_to_string(self.directory.join("manifest.toml"));
-        let manifest = manifest.ok().and_then(|text| ExtendedManifest::from_toml(&text).ok());
-        let module = manifest.and_then(|extended| extended.manifest.module);
+        let manifest = ManifestFile::read(&self.directory).and_then(|file| file.parse());
+        let module = manifest.ok().and_then(|manifest| manifest.module);
         let language = Language::detect(&self.directory);
         if self.build.is_none() && language.is_none() {
             return;

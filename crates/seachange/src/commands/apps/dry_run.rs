@@ -2,7 +2,7 @@
 //! blocking ones.
 
 use client::Admin;
-use client::wire::{Check, Code, DryRun, Forecast, LinkedVersion, Member, Status, Verdict};
+use client::wire::{Code, Forecast, LinkedVersion, Member, PlanCheck, PlanPreview, Status, Verdict};
 use environment::Environment;
 use host::{Registry, transform};
 
@@ -53,7 +53,7 @@ pub async fn require(
     let refused = report.checks.iter().filter(|check| check.verdict == Verdict::Refused);
     let reasons: Vec<&str> = refused.map(|check| check.what.as_str()).collect();
     if reasons.is_empty() {
-        let is_shown = |check: &&Check| match check.name.as_str() {
+        let is_shown = |check: &&PlanCheck| match check.name.as_str() {
             "timers" | timer_versions::CHECK => true,
             "fields" => check.verdict == Verdict::Warning,
             _ => false,
@@ -69,9 +69,12 @@ pub async fn require(
 }
 
 /// Returns the cluster's checks of the plan, together with the result of testing the module locally.
-async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<DryRun> {
+async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<PlanPreview> {
     let request = package.request(options);
-    let mut report = admin.dry_run_extended(&request).await.map_err(dry_run_error)?;
+    let mut report = admin
+        .preview(&request)
+        .await
+        .map_err(|failed| package.rejection(failed, dry_run_error))?;
     if let PackagedCode::Module(module) = &package.code {
         for check in &mut report.checks {
             if check.name == "module" && check.verdict == Verdict::Pending {
@@ -89,9 +92,14 @@ async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> 
                  installed before the plan"
             .to_owned();
         // No node could compile the programs, so compile them locally.
-        for check in edge::show_programs(transform::compile_with_builtin(&package.contract()?)) {
+        let contract = package.contract()?;
+        let manifest = edge::read_manifest(request.manifest);
+        for check in edge::show_programs(transform::compile_with_builtin(&contract), &manifest, &contract) {
             report.add(check);
         }
+    }
+    for check in &mut report.checks {
+        package.annotate(check.pointer.as_deref(), &mut check.what);
     }
     Ok(report)
 }
@@ -113,7 +121,7 @@ fn dry_run_error(error: client::Error) -> CliError {
 }
 
 /// Compiles and test-runs the module, as each node will.
-fn try_module(module: &[u8]) -> Check {
+fn try_module(module: &[u8]) -> PlanCheck {
     let bytes = output::grouped(module.len() as u64);
     let (verdict, what) = match Registry::new(Vec::new()).try_module(module) {
         Ok(()) => (
@@ -126,16 +134,12 @@ fn try_module(module: &[u8]) -> Check {
         ),
         Err(error) => (Verdict::Refused, format!("no node could run the module: {error}")),
     };
-    Check {
-        name: "module_runs".to_owned(),
-        verdict,
-        what,
-    }
+    PlanCheck::new("module_runs", verdict, what)
 }
 
 /// Checks each member. A change waits for the voters, so this shows which of them would delay it or block it
 /// indefinitely.
-async fn check_members(admin: &Admin, package: &Package, environment: &Environment) -> anyhow::Result<Vec<Check>> {
+async fn check_members(admin: &Admin, package: &Package, environment: &Environment) -> anyhow::Result<Vec<PlanCheck>> {
     let linked = (package.code == PackagedCode::Native).then(|| LinkedVersion {
         application: package.manifest.application.clone(),
         version: package.manifest.version,
@@ -149,7 +153,12 @@ async fn check_members(admin: &Admin, package: &Package, environment: &Environme
 }
 
 /// Returns the check for one member, given the status that its address returned, if any.
-fn check_member(member: &Member, cluster: &Status, status: Option<&Status>, linked: Option<&LinkedVersion>) -> Check {
+fn check_member(
+    member: &Member,
+    cluster: &Status,
+    status: Option<&Status>,
+    linked: Option<&LinkedVersion>,
+) -> PlanCheck {
     let waits = unreachable_effect(member, cluster.level, linked);
     match status {
         Some(other) if !connection::is_from_member(other, member, &cluster.cluster) => {
@@ -161,7 +170,7 @@ fn check_member(member: &Member, cluster: &Status, status: Option<&Status>, link
 }
 
 /// Returns the check result for a member whose address is being served by a different node.
-fn check_wrong_node(member: &Member, other: &Status, waits: &str) -> Check {
+fn check_wrong_node(member: &Member, other: &Status, waits: &str) -> PlanCheck {
     let Member { name, http_address, .. } = member;
     let what = format!(
         "at {http_address}, the address of {name}, node {} ({}) of cluster {} responds instead; {waits}",
@@ -181,7 +190,7 @@ fn unreachable_effect(member: &Member, level: u16, linked: Option<&LinkedVersion
 }
 
 /// Returns the check for a member that responds. `linked` is the native version that its binary must contain, if any.
-fn check_responding_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> Check {
+fn check_responding_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> PlanCheck {
     let name = &member.name;
     let missing = linked.filter(|linked| !status.linked.contains(linked));
     match (missing, &status.parked, member.voter) {
@@ -208,15 +217,11 @@ fn check_responding_node(member: &Member, status: &Status, linked: Option<&Linke
     }
 }
 
-fn node_check(verdict: Verdict, what: String) -> Check {
-    Check {
-        name: "node".to_owned(),
-        verdict,
-        what,
-    }
+fn node_check(verdict: Verdict, what: String) -> PlanCheck {
+    PlanCheck::new("node", verdict, what)
 }
 
-fn describe(report: &DryRun) -> String {
+fn describe(report: &PlanPreview) -> String {
     let (name, to, index) = (&report.application, report.to, report.index);
     let plan = match report.from {
         Some(from) => format!("{name} from version {from} to version {to}"),
@@ -240,7 +245,7 @@ fn describe(report: &DryRun) -> String {
     output::joined(&lines)
 }
 
-fn conclude(report: &DryRun) -> anyhow::Result<()> {
+fn conclude(report: &PlanPreview) -> anyhow::Result<()> {
     let count = |verdict| report.checks.iter().filter(|check| check.verdict == verdict).count();
     match report.forecast {
         Forecast::Ready => Ok(()),
@@ -282,7 +287,13 @@ mod tests {
             upcasts = [{ from = 1, to = 2, program = ".a = = 2" }, { from = 2, to = 3, program = ".a = 2" }]
         "#;
         let package = Package::embedded(manifest, b"").unwrap();
-        let checks = edge::show_programs(transform::compile_with_builtin(&package.contract().unwrap()));
+        let contract = package.contract().unwrap();
+        let manifest = edge::read_manifest(package.manifest);
+        let checks = edge::show_programs(transform::compile_with_builtin(&contract), &manifest, &contract);
+        assert_eq!(
+            checks[0].pointer.as_deref(),
+            Some("/manifest/commands/0/upcasts/0/program")
+        );
         let message: Vec<String> = checks
             .iter()
             .map(|check| format!("{}: {}", check.verdict, check.what))

@@ -9,6 +9,7 @@ mod convert;
 mod dev;
 mod dry_run;
 mod install;
+mod manifest_file;
 mod new;
 pub mod package;
 mod project;

@@ -1,35 +1,36 @@
 //! Application packages: a version's manifest and code.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use client::Admin;
-use client::wire::{
-    Code as ErrorCode, CodeSource, ExtendedManifest, ExtendedPlanRequest, Manifest, PlanRequest, RehearsalRequest,
-    Stage,
-};
+use client::wire::{AppManifest, ChangePlan, Code as ErrorCode, CodeSource, RehearsalRequest, Stage};
+use client::{Admin, RequestError};
 use host::Registry;
 use machine::{Code, Contract, Digest, TRANSFORM};
 use node::replay::Candidate;
 
 use super::change_progress::contact_lost;
+use super::manifest_file::ManifestFile;
 use crate::cli::connection::{explain, explain_plan};
 use crate::cli::exit::CliError;
 pub use crate::server::documents::documents;
 
 /// One version of an application, as supplied by its author: a manifest and its code.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Package {
     /// The version's commands, tables and streams.
-    pub manifest: Manifest,
+    pub manifest: AppManifest,
     /// The version's code.
     pub code: PackagedCode,
-    /// Commands that the manifest marks as `internal`.
-    pub internal_commands: BTreeSet<String>,
-    /// The endpoints that the manifest lists.
-    pub endpoints: BTreeSet<String>,
+    file: Option<ManifestFile>,
+}
+
+/// Packages are equal if they deploy the same version, whatever the layout and comments of their manifests.
+impl PartialEq for Package {
+    fn eq(&self, other: &Package) -> bool {
+        self.manifest == other.manifest && self.code == other.code
+    }
 }
 
 /// The code of a [`Package`].
@@ -81,20 +82,43 @@ const MODULE_BYTES_MAX: u64 = machine::limits::MODULE_BYTES_MAX as u64;
 const SCHEMA_BYTES_MAX: u64 = machine::limits::CONTRACT_BYTES_MAX as u64;
 
 impl Package {
-    /// Returns a package without internal commands.
+    /// Returns a package whose manifest does not come from a file.
     #[must_use]
-    pub fn new(manifest: Manifest, code: PackagedCode) -> Package {
-        Package::extended(manifest.into(), code)
+    pub fn new(manifest: impl Into<AppManifest>, code: PackagedCode) -> Package {
+        Package {
+            manifest: manifest.into(),
+            code,
+            file: None,
+        }
     }
 
-    /// Returns a package with the internal commands that the manifest declares.
-    #[must_use]
-    pub fn extended(manifest: ExtendedManifest, code: PackagedCode) -> Package {
-        Package {
-            manifest: manifest.manifest,
-            code,
-            internal_commands: manifest.internal_commands,
-            endpoints: manifest.endpoints,
+    /// Prefixes a message with the file and line of the declaration at `pointer`, which is relative to the plan.
+    pub(super) fn annotate(&self, pointer: Option<&str>, message: &mut String) {
+        let declaration = pointer.and_then(|pointer| pointer.strip_prefix("/manifest"));
+        if let Some((file, declaration)) = self.file.as_ref().zip(declaration) {
+            *message = file.annotate(declaration, message);
+        }
+    }
+
+    /// Converts the rejection of this package's plan with `explain`, and adds the line that caused it.
+    pub(super) fn rejection(&self, failed: RequestError, explain: fn(client::Error) -> CliError) -> CliError {
+        let mut error = explain(failed.error);
+        self.annotate(failed.pointer.as_deref(), &mut error.what);
+        error
+    }
+
+    /// Validates the manifest's names, versions and shapes without a cluster.
+    pub(super) fn check_manifest(&self) -> Result<(), CliError> {
+        let checked = edge::read_manifest(self.manifest.clone()).check();
+        checked.map_err(|error| self.invalid(&error))
+    }
+
+    fn invalid(&self, error: &machine::manifest::Error) -> CliError {
+        let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
+        let failed = CliError::failed(error.to_string(), remedy);
+        match &self.file {
+            Some(file) => file.locate(&error.pointer, failed),
+            None => failed,
         }
     }
 
@@ -103,18 +127,8 @@ impl Package {
     /// # Errors
     /// The manifest contains an invalid declaration.
     pub fn contract(&self) -> anyhow::Result<Contract> {
-        let contract = edge::read_contract(&self.manifest).map_err(|reason| {
-            let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
-            CliError::failed(
-                format!("invalid manifest of {}: {reason}", self.manifest.application),
-                remedy,
-            )
-        })?;
-        Ok(Contract {
-            internal: self.internal_commands.clone(),
-            endpoints: self.endpoints.clone(),
-            ..contract.unwrap_or_default()
-        })
+        let contract = edge::read_contract(&self.manifest).map_err(|error| self.invalid(&error))?;
+        Ok(contract.unwrap_or_default())
     }
 
     /// Converts the package into a candidate version that can run without a cluster.
@@ -145,44 +159,31 @@ impl Package {
     /// # Errors
     /// A file is missing or invalid. The error includes a remedy.
     pub fn read(directory: &Path, native: bool) -> anyhow::Result<Package> {
-        let path = directory.join("manifest.toml");
-        let text = std::fs::read_to_string(&path).map_err(|error| {
-            let remedy = match error.kind() {
-                std::io::ErrorKind::InvalidData => "The file is in another encoding, such as UTF-16. Save it as UTF-8.",
-                std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
-                    "Specify the directory that contains manifest.toml and the module."
-                }
-                _ => "",
-            };
-            CliError::failed(format!("cannot read {}: {error}", path.display()), remedy)
-        })?;
-        // Some editors write a byte order mark at the start of a UTF-8 file.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-        let mut extended = ExtendedManifest::from_toml(text).map_err(|error| {
-            let remedy = "docs/reference/manifest.md describes the fields of a manifest.";
-            CliError::failed(format!("{}: {error}", path.display()), remedy)
-        })?;
-        let manifest = &mut extended.manifest;
-        for schema in manifest.commands.iter_mut().flat_map(|command| &mut command.schemas) {
-            if let Some(file) = schema.file.take() {
+        let file = ManifestFile::read(directory)?;
+        let mut manifest = file.parse()?;
+        for (outer, command) in manifest.commands.iter_mut().enumerate() {
+            for (inner, schema) in command.schemas.iter_mut().enumerate() {
+                let Some(name) = schema.file.take() else { continue };
+                let locate = |error| file.locate(&format!("/commands/{outer}/schemas/{inner}/file"), error);
                 if !schema.schema.is_null() {
-                    let remedy = "Remove one of them.";
-                    let what = format!("{}: a schema has both `file` and `schema`", path.display());
-                    return Err(CliError::failed(what, remedy).into());
+                    let both = CliError::failed("a schema has both `file` and `schema`", "Remove one of them.");
+                    return Err(locate(both).into());
                 }
-                schema.schema = read_schema(&directory.join(file))?;
+                schema.schema = read_schema(&directory.join(name)).map_err(locate)?;
             }
         }
-        if native {
-            return Ok(Package::extended(extended, PackagedCode::Native));
-        }
-        let Some(name) = &manifest.module else {
-            let remedy = "Add a line such as module = \"NAME.wasm\", with a path relative to the manifest. If the code is \
-                 linked into the server binary, pass --native.";
-            return Err(CliError::failed(format!("{} does not specify a module", path.display()), remedy).into());
+        let code = if native {
+            PackagedCode::Native
+        } else {
+            let module = manifest.module.as_ref().ok_or_else(missing_module);
+            let module = module.and_then(|name| read_module(&directory.join(name)));
+            PackagedCode::Module(module.map_err(|error| file.locate("/module", error))?)
         };
-        let code = PackagedCode::Module(read_module(&directory.join(name))?);
-        Ok(Package::extended(extended, code))
+        Ok(Package {
+            manifest,
+            code,
+            file: Some(file),
+        })
     }
 
     /// Creates a package from a manifest and module that are embedded in the binary.
@@ -190,8 +191,8 @@ impl Package {
     /// # Errors
     /// The manifest is invalid.
     pub fn embedded(manifest: &str, module: &[u8]) -> anyhow::Result<Package> {
-        let manifest = ExtendedManifest::from_toml(manifest).context("invalid embedded manifest")?;
-        Ok(Package::extended(manifest, PackagedCode::Module(module.to_vec())))
+        let manifest = AppManifest::from_toml(manifest).context("invalid embedded manifest")?;
+        Ok(Package::new(manifest, PackagedCode::Module(module.to_vec())))
     }
 
     /// Uploads the module, and plans the change to this version. Returns the change's id.
@@ -205,30 +206,27 @@ impl Package {
         if let PackagedCode::Module(module) = &self.code {
             admin.upload_module(module.clone()).await.map_err(explain_plan)?;
         }
-        let planned = admin.plan_extended(&self.request(options)).await;
-        Ok(planned.map_err(explain_plan)?.change)
+        let planned = admin.plan(&self.request(options)).await;
+        Ok(planned.map_err(|failed| self.rejection(failed, explain_plan))?.change)
     }
 
     /// Builds the request that plans a change to this version. The module must be uploaded separately.
     #[must_use]
-    pub fn request(&self, options: &PlanOptions) -> ExtendedPlanRequest {
+    pub fn request(&self, options: &PlanOptions) -> ChangePlan {
         let code = match &self.code {
             PackagedCode::Module(module) => CodeSource::module(machine::Digest::of(module).to_string()),
             PackagedCode::Native => CodeSource::Native,
         };
         let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let plan = PlanRequest {
-            manifest: self.manifest.clone(),
-            code,
-            finalize: options.finalize,
-            confirm_within_ms: options.confirm_within.map(milliseconds),
-            revert_on_trap: options.no_revert_on_trap.then_some(false),
-            refusals_max: options.refusals_max,
-            allow_breaking: options.allow_breaking.clone(),
-            rehearse: options.rehearse.clone(),
-            verify_data: options.verify_data,
-        };
-        ExtendedPlanRequest::new(plan, self.internal_commands.clone()).with_endpoints(self.endpoints.clone())
+        let mut plan = ChangePlan::new(self.manifest.clone(), code);
+        plan.finalize = options.finalize;
+        plan.confirm_within_ms = options.confirm_within.map(milliseconds);
+        plan.revert_on_trap = options.no_revert_on_trap.then_some(false);
+        plan.refusals_max = options.refusals_max;
+        plan.allow_breaking = options.allow_breaking.clone();
+        plan.rehearse = options.rehearse.clone();
+        plan.verify_data = options.verify_data;
+        plan
     }
 }
 
@@ -263,7 +261,13 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     Err(CliError::failed(what, remedy).into())
 }
 
-fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
+fn missing_module() -> CliError {
+    let remedy = "Add a line such as module = \"NAME.wasm\", with a path relative to the manifest. If the code is \
+         linked into the server binary, pass --native.";
+    CliError::failed("the manifest does not specify a module", remedy)
+}
+
+fn read_schema(path: &Path) -> Result<serde_json::Value, CliError> {
     let cannot = |reason: String| {
         let remedy = "Each entry under a command's `schemas` must name a JSON Schema file, with a path relative to the \
              manifest.";
@@ -274,14 +278,14 @@ fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
         .len();
     if bytes > SCHEMA_BYTES_MAX {
         let reason = format!("its size of {bytes} bytes exceeds the limit of {SCHEMA_BYTES_MAX}");
-        return Err(cannot(reason).into());
+        return Err(cannot(reason));
     }
     let text = std::fs::read(path).map_err(|error| cannot(error.to_string()))?;
     let schema = json::parse(&text).map_err(|error| cannot(error.to_string()))?;
     Ok(schema)
 }
 
-fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
+fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
     let cannot = |error: std::io::Error| {
         let remedy = "Build the module first. See docs/guides/writing-applications.md.";
         CliError::failed(format!("cannot read the module {}: {error}", path.display()), remedy)
@@ -292,7 +296,10 @@ fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
             "the module {} has {bytes} bytes, which exceeds the limit of {MODULE_BYTES_MAX}",
             path.display()
         );
-        return Err(CliError::failed(what, "Build it with --release and strip its debug information.").into());
+        return Err(CliError::failed(
+            what,
+            "Build it with --release and strip its debug information.",
+        ));
     }
     let module = std::fs::read(path).map_err(cannot)?;
     if !module.starts_with(b"\0asm") {
@@ -300,7 +307,10 @@ fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
             "{} is not a WASM module (it does not begin with \\0asm)",
             path.display()
         );
-        return Err(CliError::failed(what, "Build the application for wasm32-unknown-unknown.").into());
+        return Err(CliError::failed(
+            what,
+            "Build the application for wasm32-unknown-unknown.",
+        ));
     }
     Ok(module)
 }

@@ -150,8 +150,9 @@ fn accepted_commands(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
         return Vec::new();
     };
     // Parsing should not fail, because the cluster has already parsed this manifest.
-    let contract = edge::read_contract(&active.manifest).ok().flatten().unwrap_or_default();
-    let manifest = edge::read_manifest(active.manifest.clone());
+    let declared = active.manifest.clone().into();
+    let contract = edge::read_contract(&declared).ok().flatten().unwrap_or_default();
+    let manifest = edge::read_manifest(declared);
     let mut accepted = Vec::new();
     for command in &manifest.commands {
         let raised = contract.upcasts.iter().filter(|cast| cast.command == command.name);

@@ -1,31 +1,27 @@
 //! Warns before an installation or upgrade if a module's timers may run with the wrong payload version.
 
 use client::Admin;
-use client::wire::{Check, CommandSpec, Manifest, Verdict};
+use client::wire::{AppManifest, CommandDeclaration, PlanCheck, Verdict};
 use machine::{Feature, TIMER_VERSION_PREFIX, TIMERS};
 
 /// The name of the check in a dry run.
 pub(super) const CHECK: &str = "timer_versions";
 
 /// Returns a warning if the module's timers may run with the wrong payload version.
-pub(super) async fn check(admin: &Admin, manifest: &Manifest, module: &[u8]) -> anyhow::Result<Option<Check>> {
+pub(super) async fn check(admin: &Admin, manifest: &AppManifest, module: &[u8]) -> anyhow::Result<Option<PlanCheck>> {
     if manifest.commands.iter().all(|command| command.versions == [1]) || !contains(module, TIMERS) {
         return Ok(None);
     }
     let level = admin.status().await?.level;
-    Ok(warning(manifest, module, level).map(|what| Check {
-        name: CHECK.to_owned(),
-        verdict: Verdict::Warning,
-        what,
-    }))
+    Ok(warning(manifest, module, level).map(|what| PlanCheck::new(CHECK, Verdict::Warning, what)))
 }
 
 fn contains(module: &[u8], text: &str) -> bool {
     module.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
-fn warning(manifest: &Manifest, module: &[u8], level: u16) -> Option<String> {
-    let names = |is_affected: fn(&&CommandSpec) -> bool| {
+fn warning(manifest: &AppManifest, module: &[u8], level: u16) -> Option<String> {
+    let names = |is_affected: fn(&&CommandDeclaration) -> bool| {
         let commands = manifest.commands.iter().filter(is_affected);
         let names: Vec<&str> = commands.map(|command| command.name.as_str()).collect();
         names.join(", ")
@@ -62,7 +58,7 @@ mod tests {
             ("[1]", old, 2, false),
         ] {
             let text = format!("application = 'a'\nversion = 1\ncommands = [{{ name = 'b', versions = {versions} }}]");
-            let warning = warning(&Manifest::from_toml(&text).unwrap(), module.as_bytes(), level);
+            let warning = warning(&AppManifest::from_toml(&text).unwrap(), module.as_bytes(), level);
             assert_eq!(warning.is_some(), warns, "{versions} {module} {level}");
         }
     }

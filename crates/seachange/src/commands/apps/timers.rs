@@ -1,7 +1,5 @@
 //! `seachange app timers`: lists, retries and cancels failed timers.
 
-use std::collections::BTreeSet;
-
 use client::Admin;
 use client::wire::{ApplicationUsage, Code, Rows, TimerKeys, TimersParameters};
 use environment::Environment;
@@ -171,10 +169,4 @@ pub(super) fn describe_pending(usage: &ApplicationUsage) -> String {
         [timers.command.clone(), timers.version.to_string(), pending]
     });
     format!("\n\n{}", output::table(["command", "version", "pending timers"], rows))
-}
-
-/// Returns the commands that only timers can run in one version of an application.
-pub(super) async fn internal_commands(admin: &Admin, app: &str, version: u32) -> anyhow::Result<BTreeSet<String>> {
-    let mut all = admin.internal_commands(app).await?;
-    Ok(all.versions.remove(&version).unwrap_or_default())
 }

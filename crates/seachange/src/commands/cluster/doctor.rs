@@ -51,7 +51,7 @@ impl Arguments {
     /// Fails if no node responds, or if a node needs attention.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let (admin, seconds) = (self.cluster.admin(&environment)?, self.interval.into());
-        let first = admin.status().await?;
+        let first = admin.node_status().await?;
         let report = match health::from_node(&admin, &first, Some(seconds)).await {
             Some(report) if health::is_confirmed(&report, &first, &environment).await => report,
             from_node => {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use client::Admin;
 use client::health::{self, Observations, Prober, SAMPLE_SECONDS_MAX};
-use client::wire::{Health, HealthCode, HealthFinding, HealthReport, Readiness, Status};
+use client::wire::{Health, HealthCode, HealthFinding, HealthReport, NodeStatus, Readiness};
 use environment::Environment;
 
 /// Requests the report from `GET /v1/health`. Returns `None` if no node provides it.
-pub(super) async fn from_node(admin: &Admin, first: &Status, sample_seconds: Option<u64>) -> Option<HealthReport> {
+pub(super) async fn from_node(admin: &Admin, first: &NodeStatus, sample_seconds: Option<u64>) -> Option<HealthReport> {
     let report = match sample_seconds {
         None => admin.health().await,
         Some(seconds @ ..=SAMPLE_SECONDS_MAX) => admin.health_with_metrics(seconds).await,
@@ -23,7 +23,7 @@ pub(super) async fn from_node(admin: &Admin, first: &Status, sample_seconds: Opt
 
 /// Returns whether a node's report can be used without querying all members from this machine. A node does not check
 /// that its own advertised address is reachable, so this function checks that too.
-pub(super) async fn is_confirmed(report: &HealthReport, first: &Status, environment: &Environment) -> bool {
+pub(super) async fn is_confirmed(report: &HealthReport, first: &NodeStatus, environment: &Environment) -> bool {
     if !is_conclusive(report) {
         return false;
     }
@@ -66,7 +66,7 @@ pub(super) fn more_complete(from_node: Option<HealthReport>, direct: HealthRepor
 pub(super) async fn observe(
     admin: &Admin,
     environment: &Environment,
-    first: &Status,
+    first: &NodeStatus,
     sample_interval: Option<Duration>,
 ) -> Observations {
     let prober = Prober {
@@ -143,7 +143,7 @@ pub(super) mod tests {
                 "peer_address": format!("127.0.0.1:1{node}"), "voter": true, "leader": node == 1, "binary": "0.1.0"
             })
         });
-        let status = |node: u64| -> Status {
+        let status = |node: u64| -> NodeStatus {
             let status = json!({
                 "node": node, "name": format!("n{node}"), "cluster": "c", "binary": "0.1.0", "term": 2, "leader": 1,
                 "level": 2, "role": if node == 1 { "leader" } else { "follower" }, "last": 20_000, "committed": 20_000,

@@ -11,7 +11,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::cli::connection::{ClusterFlags, explain};
-use crate::cli::output;
+use crate::cli::{compat, output};
 use crate::commands::data::send::read_bytes;
 
 /// The time that is added to `--timeout` for a change of rules. A node waits for the change before it responds.
@@ -93,6 +93,20 @@ impl Collection {
         self.admin.http().send(request).await
     }
 
+    /// Replaces the collection's rules.
+    pub async fn set_rules(&self, rules: Vec<u8>, shorten_expiry: bool) -> anyhow::Result<HttpResponse> {
+        let path = self.path("", &[("shorten_expiry", shorten_expiry.then(|| true.to_string()))]);
+        match self.admin.http().send_explained(&HttpRequest::put(path, rules)).await {
+            Ok(response) => Ok(response),
+            Err(failed) if compat::is_expiry_shortened(&failed) => {
+                let mut explained = explain(failed.error);
+                explained.remedy = "Add --shorten-expiry to confirm.".to_owned();
+                Err(explained.into())
+            }
+            Err(failed) => Err(failed.error.into()),
+        }
+    }
+
     /// Sends a write in a session, so that it is applied once even if it is retried.
     pub async fn write(&mut self, request: HttpRequest) -> Result<HttpResponse, client::Error> {
         let (session, sequence) = match self.session {
@@ -141,7 +155,7 @@ pub(super) fn print_warnings(warnings: &[String]) {
     }
 }
 
-/// Explains a client error in terms of collections, instead of tables and query parameters.
+/// Explains a client error in terms of collections instead of tables.
 pub(super) fn explained(error: anyhow::Error) -> anyhow::Error {
     let error = match error.downcast::<client::Error>() {
         Ok(error) => error,
@@ -151,8 +165,6 @@ pub(super) fn explained(error: anyhow::Error) -> anyhow::Error {
     let mut explained = explain(error);
     if is_unknown {
         explained.remedy = "`seachange collection list` shows the collections.".to_owned();
-    } else if explained.what.contains("?shorten_expiry=true") {
-        explained.remedy = "Add --shorten-expiry to confirm.".to_owned();
     }
     explained.into()
 }

@@ -105,8 +105,7 @@ impl SetArguments {
             return Err(CliError::usage("the rules are empty; nothing was done", "Use {} for no rules.").into());
         }
         let collection = Collection::for_change(&self.collection, &self.cluster, environment)?;
-        let path = collection.path("", &[("shorten_expiry", self.shorten_expiry.then(|| true.to_string()))]);
-        let response = collection.send(&HttpRequest::put(path, rules)).await?;
+        let response = collection.set_rules(rules, self.shorten_expiry).await?;
         print_change(&self.cluster, &response, "has the new rules")
     }
 }

@@ -1,6 +1,6 @@
 //! Manifest fields. Their types and descriptions come from the OpenAPI schemas, and their defaults from the parser.
 
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use serde_json::{Value, json};
 
 use super::Tables;
@@ -75,7 +75,7 @@ fn add_fields(tables: &mut Tables, schemas: &Value, path: &str, name: &str, mini
 fn manifest_page_matches_declarations() {
     let openapi: Value = serde_json::from_slice(&edge::openapi()).unwrap();
     let minimal = minimal_manifest();
-    let manifest: Manifest = serde_json::from_value(minimal.clone()).unwrap();
+    let manifest: AppManifest = serde_json::from_value(minimal.clone()).unwrap();
     let mut parsed = json!(manifest);
     // Serialization omits this default.
     parsed["streams"][0]["event_version"] = manifest.streams[0].event_version.into();

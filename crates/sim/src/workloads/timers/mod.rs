@@ -94,7 +94,9 @@ async fn install(admin: &Admin, application: &str, is_internal: bool) -> anyhow:
     }
     let mut package = Package::new(Manifest::from_toml(MANIFEST)?, PackagedCode::Native);
     application.clone_into(&mut package.manifest.application);
-    package.internal_commands.extend(is_internal.then(|| "fire".to_owned()));
+    for command in &mut package.manifest.commands {
+        command.internal = is_internal && command.name == "fire";
+    }
     let change = package.plan(admin, &PlanOptions::FINALIZE).await?;
     anyhow::bail!("change {change} has not switched yet")
 }

@@ -1,9 +1,8 @@
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
-use crate::wire::v1::{CodeSource, Manifest, RehearsalRecord, RehearsalRequest, VerifiedRecord};
+use crate::wire::v1::{RehearsalRecord, VerifiedRecord};
 
 /// The subject of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -76,50 +75,6 @@ impl fmt::Display for Stage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.name())
     }
-}
-
-/// The request body of `POST /v1/changes`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct PlanRequest {
-    /// The manifest of the new version.
-    pub manifest: Manifest,
-    /// The source of the new version's code.
-    pub code: CodeSource,
-    /// Whether to finalize the change automatically after the switch.
-    #[serde(default)]
-    pub finalize: bool,
-    /// The time after the switch, in milliseconds of log time, within which the change must be confirmed or finalized.
-    /// Otherwise it is reverted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub confirm_within_ms: Option<u64>,
-    /// Whether to revert the change at the first command on which the new version traps and the old one does not. The
-    /// default is `true` unless `finalize` is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revert_on_trap: Option<bool>,
-    /// The number of commands that the new version may refuse although the old version would have applied them. One
-    /// more reverts the change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub refusals_max: Option<u64>,
-    /// Allows the new version to drop commands that clients may still send. The value is the reason, which is recorded
-    /// in the change's history.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub allow_breaking: Option<String>,
-    /// Requires a successful rehearsal of the new version on live commands before the switch.
-    #[serde(default, deserialize_with = "by_name", skip_serializing_if = "Option::is_none")]
-    pub rehearse: Option<RehearsalRequest>,
-    /// Whether to verify before the switch that every stored row can be converted to the new shape and back.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub verify_data: bool,
-}
-
-/// Deserializes the request from an object only. By default, serde also accepts an array and fills the fields by
-/// position.
-fn by_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<RehearsalRequest>, D::Error> {
-    let fields = Option::<json::Object>::deserialize(deserializer)?;
-    let request = fields.map(|json::Object(fields)| serde_json::from_value(Value::Object(fields)));
-    request.transpose().map_err(serde::de::Error::custom)
 }
 
 /// The response to a request that plans a change.
@@ -290,10 +245,11 @@ pub struct ChangeRecord {
     pub history: Vec<ChangeEvent>,
 }
 
-/// The fields that changes of every kind have in common.
+/// A change of any kind.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct AnyChange {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AnyChange))]
+#[non_exhaustive]
+pub struct ChangeSummary {
     /// The change's id, which is the index of its first log entry.
     pub id: u64,
     /// The kind of change: `application`, `level`, `members`, `migration`, `takeover` or `security`. Later releases may
@@ -313,16 +269,68 @@ pub struct AnyChange {
     pub blockers: Vec<Blocker>,
     /// The change's events, in order.
     pub history: Vec<ChangeEvent>,
+    /// The application that is installed or upgraded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
+    /// The application version or the level before the change. It is absent for an installation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<u32>,
+    /// The application version or the level after the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<u32>,
+    /// The names of the members that become voters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added: Vec<String>,
+    /// The names of the members that the change removes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed: Vec<String>,
+    /// Whether an operator has approved the findings of the running table moves: rows that cannot be moved before the
+    /// switch, and partial rows after it. Releases up to 0.3.0 send none of the fields from `application` on.
+    #[serde(default)]
+    pub moves_approved: bool,
+}
+
+impl ChangeSummary {
+    /// Returns a change without progress or history.
+    #[must_use]
+    pub fn new(id: u64, kind: String, subject: String, stage: Stage) -> Self {
+        ChangeSummary {
+            id,
+            kind,
+            subject,
+            stage,
+            switch_index: None,
+            confirm_by_ms: None,
+            readiness: Vec::new(),
+            blockers: Vec::new(),
+            history: Vec::new(),
+            application: None,
+            from: None,
+            to: None,
+            added: Vec::new(),
+            removed: Vec::new(),
+            moves_approved: false,
+        }
+    }
 }
 
 /// The response to `GET /v1/changes/all`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct AnyChangeList {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = AnyChangeList))]
+#[non_exhaustive]
+pub struct ChangeSummaryList {
     /// The log index that the response reflects.
     pub index: u64,
     /// The changes, ordered by id.
-    pub changes: Vec<AnyChange>,
+    pub changes: Vec<ChangeSummary>,
+}
+
+impl ChangeSummaryList {
+    /// Returns the changes as of the log entry `index`.
+    #[must_use]
+    pub fn new(index: u64, changes: Vec<ChangeSummary>) -> Self {
+        ChangeSummaryList { index, changes }
+    }
 }
 
 /// The response to `GET /v1/changes`.

@@ -43,20 +43,44 @@ impl fmt::Display for Verdict {
 
 /// A precondition or advisory check that a dry run evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Check {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Check))]
+#[non_exhaustive]
+pub struct PlanCheck {
     /// The machine-readable name of the check.
     pub name: String,
     /// The result of the check.
     pub verdict: Verdict,
     /// A human-readable description of the result and, if the check did not pass, of how to fix it.
     pub what: String,
+    /// A JSON pointer to the part of the plan that failed the check, such as `/manifest/tables/0/shape`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pointer: Option<String>,
+}
+
+impl PlanCheck {
+    /// Returns a check of the plan as a whole.
+    #[must_use]
+    pub fn new(name: impl Into<String>, verdict: Verdict, what: String) -> Self {
+        PlanCheck {
+            name: name.into(),
+            verdict,
+            what,
+            pointer: None,
+        }
+    }
+
+    /// Sets the part of the plan that failed the check.
+    #[must_use]
+    pub fn with_pointer(self, pointer: Option<String>) -> Self {
+        PlanCheck { pointer, ..self }
+    }
 }
 
 /// A step that the change would take.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct StepAhead {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = StepAhead))]
+#[non_exhaustive]
+pub struct PlanStep {
     /// The machine-readable name of the step.
     pub name: String,
     /// A description of the step.
@@ -65,10 +89,23 @@ pub struct StepAhead {
     pub undo: String,
 }
 
+impl PlanStep {
+    /// Returns a step with the descriptions of its effect and of how to undo it.
+    #[must_use]
+    pub fn new(name: impl Into<String>, what: String, undo: String) -> Self {
+        PlanStep {
+            name: name.into(),
+            what,
+            undo,
+        }
+    }
+}
+
 /// The response to `POST /v1/changes/dry-run`: the predicted outcome of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct DryRun {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = DryRun))]
+#[non_exhaustive]
+pub struct PlanPreview {
     /// The log index at which the plan was evaluated.
     pub index: u64,
     /// The application's name.
@@ -80,28 +117,40 @@ pub struct DryRun {
     /// The overall result of the checks.
     pub forecast: Forecast,
     /// The checks, in the order in which they ran.
-    pub checks: Vec<Check>,
+    pub checks: Vec<PlanCheck>,
     /// The steps that the change would take, in order.
-    pub steps: Vec<StepAhead>,
+    pub steps: Vec<PlanStep>,
 }
 
-impl DryRun {
-    /// Appends a check and recomputes the forecast.
-    pub fn add(&mut self, check: Check) {
+impl PlanPreview {
+    /// Returns a preview without checks or steps.
+    #[must_use]
+    pub fn new(index: u64, application: String, from: Option<u32>, to: u32) -> Self {
+        PlanPreview {
+            index,
+            application,
+            from,
+            to,
+            forecast: Forecast::Ready,
+            checks: Vec::new(),
+            steps: Vec::new(),
+        }
+    }
+
+    /// Appends a check and updates the forecast.
+    pub fn add(&mut self, check: PlanCheck) {
+        self.forecast = self.forecast.including(check.verdict);
         self.checks.push(check);
-        self.forecast = Forecast::of(&self.checks);
     }
 }
 
 impl Forecast {
-    /// Returns the overall result of `checks`. Pending checks are advisory and do not affect the result.
-    #[must_use]
-    pub fn of(checks: &[Check]) -> Forecast {
-        let any = |verdict| checks.iter().any(|check| check.verdict == verdict);
-        match (any(Verdict::Refused), any(Verdict::Warning)) {
-            (true, _) => Forecast::Blocked,
-            (false, true) => Forecast::Warnings,
-            (false, false) => Forecast::Ready,
+    /// Returns the overall result after one more check. Pending checks are advisory and do not affect the result.
+    pub(in crate::wire) fn including(self, verdict: Verdict) -> Forecast {
+        match (self, verdict) {
+            (Forecast::Blocked, _) | (_, Verdict::Refused) => Forecast::Blocked,
+            (_, Verdict::Warning) => Forecast::Warnings,
+            (_, Verdict::Met | Verdict::Pending) => self,
         }
     }
 }

@@ -1,6 +1,10 @@
-use std::collections::BTreeMap;
+//! Manifests. Nodes reject unknown fields, so a new field must be omitted from the JSON while it has its default value.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+
+use crate::wire::TableSpec;
 
 /// An error that occurred while parsing a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,10 +16,14 @@ pub struct ManifestError(pub(in crate::wire) String);
 /// ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Manifest {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = Manifest))]
+#[non_exhaustive]
+pub struct AppManifest {
     /// The application's name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub application: String,
     /// The version number, starting at 1.
+    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub version: u32,
     /// A one-line, human-readable description.
     #[serde(default)]
@@ -25,13 +33,13 @@ pub struct Manifest {
     pub module: Option<String>,
     /// The commands that this version accepts.
     #[serde(default)]
-    pub commands: Vec<CommandSpec>,
+    pub commands: Vec<CommandDeclaration>,
     /// The queries that this version accepts.
     #[serde(default)]
     pub queries: Vec<Named>,
     /// The tables that this version uses.
     #[serde(default)]
-    pub tables: Vec<TableSpec>,
+    pub tables: Vec<TableDeclaration>,
     /// The streams that this version writes to. Each name starts with the application's name and a dot.
     #[serde(default)]
     pub streams: Vec<StreamSpec>,
@@ -40,63 +48,54 @@ pub struct Manifest {
     pub expected_differences: Vec<DifferenceSpec>,
     /// Moves of rows or fields from the previous version's tables to this version's tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub moves: Vec<MoveSpec>,
+    pub moves: Vec<MoveDeclaration>,
     /// Named JSON values that the application can read through `context.config`.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "json::field::object")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
     pub config: serde_json::Map<String, serde_json::Value>,
-}
-
-/// The declaration of an application version and its commands, queries, tables and streams. It is the content of
-/// `manifest.toml`, and the `manifest` field of a plan. Unknown fields are rejected, so that a typo is not silently
-/// ignored.
-#[cfg(feature = "openapi")]
-#[derive(Deserialize, utoipa::ToSchema)]
-#[serde(deny_unknown_fields)]
-#[allow(dead_code)] // Only describes `Manifest` together with the field that `ExtendedPlanRequest` adds.
-struct ManifestSchema {
-    /// The application's name.
-    #[schema(pattern = "^[a-z][a-z0-9_-]{0,63}$")]
-    application: String,
-    /// The version number, starting at 1.
-    #[schema(minimum = 1)]
-    version: u32,
-    /// A one-line, human-readable description.
-    #[serde(default)]
-    about: String,
-    /// The path of the module, relative to the manifest. Only the CLI uses this field; servers ignore it.
-    #[serde(default)]
-    module: Option<String>,
-    /// The commands that this version accepts.
-    #[serde(default)]
-    commands: Vec<CommandSpec>,
-    /// The queries that this version accepts.
-    #[serde(default)]
-    queries: Vec<Named>,
-    /// The tables that this version uses.
-    #[serde(default)]
-    tables: Vec<TableSpec>,
-    /// The streams that this version writes to. Each name starts with the application's name and a dot.
-    #[serde(default)]
-    streams: Vec<StreamSpec>,
-    /// Intended differences from the previous version's results, which a rehearsal tolerates.
-    #[serde(default)]
-    expected_differences: Vec<DifferenceSpec>,
-    /// Moves of rows or fields from the previous version's tables to this version's tables.
-    #[serde(default)]
-    moves: Vec<MoveSpec>,
-    /// Named JSON values that the application can read through `context.config`.
-    #[serde(default)]
-    #[schema(value_type = Object)]
-    config: serde_json::Map<String, serde_json::Value>,
     /// The names of the endpoints that the version may call. Requires level 3. Responses omit this field; see
     /// `GET /v1/apps/{app}/internal-commands`.
-    #[serde(default)]
-    endpoints: Vec<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
+    pub endpoints: BTreeSet<String>,
 }
 
-#[cfg(feature = "openapi")]
-crate::wire::v1::schema::shown_as!(Manifest as "Manifest" in ManifestSchema);
+impl AppManifest {
+    /// Returns a manifest that declares nothing yet.
+    #[must_use]
+    pub fn new(application: impl Into<String>, version: u32) -> Self {
+        AppManifest {
+            application: application.into(),
+            version,
+            about: String::new(),
+            module: None,
+            commands: Vec::new(),
+            queries: Vec::new(),
+            tables: Vec::new(),
+            streams: Vec::new(),
+            expected_differences: Vec::new(),
+            moves: Vec::new(),
+            config: serde_json::Map::new(),
+            endpoints: BTreeSet::new(),
+        }
+    }
+
+    /// Parses `manifest.toml`.
+    ///
+    /// # Errors
+    /// Returns an error with the line number and reason if `text` is not a valid manifest.
+    pub fn from_toml(text: &str) -> Result<Self, ManifestError> {
+        toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
+    }
+
+    /// Returns the names of the commands that only the application's timers and calls can run.
+    #[must_use]
+    pub fn internal_commands(&self) -> BTreeSet<String> {
+        let internal = self.commands.iter().filter(|command| command.internal);
+        internal.map(|command| command.name.clone()).collect()
+    }
+}
 
 /// A move of rows or fields from a table of the previous version (the source) to a table of this version (the target).
 ///
@@ -104,9 +103,10 @@ crate::wire::v1::schema::shown_as!(Manifest as "Manifest" in ManifestSchema);
 /// document also receive `target`, the document currently stored at the destination. Null represents a deleted or
 /// missing row.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct MoveSpec {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = MoveSpec))]
+#[non_exhaustive]
+pub struct MoveDeclaration {
     /// The source table, in the previous version.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub from: String,
@@ -141,50 +141,55 @@ pub struct MoveSpec {
     pub back_query: Option<String>,
 }
 
+impl MoveDeclaration {
+    /// Returns a move of whole rows, with unchanged keys.
+    #[must_use]
+    pub fn new(from: impl Into<String>, to: impl Into<String>) -> Self {
+        MoveDeclaration {
+            from: from.into(),
+            to: to.into(),
+            ..MoveDeclaration::default()
+        }
+    }
+}
+
 /// A command that a version accepts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CommandSpec {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = CommandSpec))]
+#[non_exhaustive]
+pub struct CommandDeclaration {
     /// The command's name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
     /// The payload versions that the code accepts.
     #[serde(default = "first")]
     pub versions: Vec<u16>,
-    /// Programs that convert other payload versions into the accepted ones, so that clients can still send those
-    /// versions.
+    /// Programs that convert other payload versions into these.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upcasts: Vec<UpcastSpec>,
     /// JSON Schemas of the payload, for authors of clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<SchemaSpec>,
-}
-
-/// A command that a version accepts.
-#[cfg(feature = "openapi")]
-#[derive(Deserialize, utoipa::ToSchema)]
-#[serde(deny_unknown_fields)]
-#[allow(dead_code)] // Only describes `CommandSpec` together with the field that `ExtendedPlanRequest` adds.
-struct CommandSchema {
-    /// The command's name.
-    #[schema(pattern = "^[a-z][a-z0-9_-]{0,63}$")]
-    name: String,
-    /// The payload versions that the code accepts.
-    #[serde(default = "first")]
-    versions: Vec<u16>,
-    /// Programs that convert other payload versions into these.
-    #[serde(default)]
-    upcasts: Vec<UpcastSpec>,
-    /// JSON Schemas of the payload, for authors of clients.
-    #[serde(default)]
-    schemas: Vec<SchemaSpec>,
     /// Whether only the application's timers and calls can run the command. Requires level 3. Responses omit this field; see
     /// `GET /v1/apps/{app}/internal-commands`.
-    #[serde(default)]
-    internal: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub internal: bool,
 }
 
-#[cfg(feature = "openapi")]
-crate::wire::v1::schema::shown_as!(CommandSpec as "CommandSpec" in CommandSchema);
+impl CommandDeclaration {
+    /// Returns a command that accepts payload version 1 from any client.
+    #[must_use]
+    pub fn new(name: impl Into<String>) -> Self {
+        CommandDeclaration {
+            name: name.into(),
+            versions: first(),
+            upcasts: Vec::new(),
+            schemas: Vec::new(),
+            internal: false,
+        }
+    }
+}
 
 /// The JSON Schema of one version of a command's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -238,9 +243,10 @@ pub struct UpcastSpec {
 
 /// A table that a version uses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub struct TableSpec {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = TableSpec))]
+#[non_exhaustive]
+pub struct TableDeclaration {
     /// The table's name.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub name: String,
@@ -253,6 +259,19 @@ pub struct TableSpec {
     /// The table's secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
+}
+
+impl TableDeclaration {
+    /// Returns a table without conversions or indexes.
+    #[must_use]
+    pub fn new(name: impl Into<String>, shape: u16) -> Self {
+        TableDeclaration {
+            name: name.into(),
+            shape,
+            converts: Vec::new(),
+            indexes: Vec::new(),
+        }
+    }
 }
 
 /// A secondary index of a table.
@@ -341,24 +360,13 @@ fn is_one(number: &u16) -> bool {
     *number == one()
 }
 
-impl Manifest {
-    /// Parses `manifest.toml`. Use [`ExtendedManifest`](crate::wire::v1::ExtendedManifest) if the manifest may mark commands as
-    /// `internal`.
-    ///
-    /// # Errors
-    /// Returns an error with the line number and reason if `text` is not a valid manifest.
-    pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
-        toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn toml_and_json_are_equivalent() {
-        let manifest = Manifest::from_toml(
+        let manifest = AppManifest::from_toml(
             r#"
             application = "ledger"
             version = 2
@@ -406,12 +414,24 @@ mod tests {
         let json = serde_json::to_string(&manifest).unwrap();
         expect_test::expect![[r#"{"application":"ledger","version":2,"about":"Accounts and transfers","module":"ledger.wasm","commands":[{"name":"transfer","versions":[1]},{"name":"open","versions":[2,3],"upcasts":[{"from":1,"to":2,"program":".balance //= 0"}],"schemas":[{"version":2,"schema":{"type":"object"}}]}],"queries":[{"name":"total"}],"tables":[{"name":"accounts","shape":2,"converts":[1]}],"streams":[{"name":"ledger.transfers"},{"name":"ledger.audit","event_version":2,"downcasts":[{"from":2,"to":1,"program":"del(.fee)"}]}],"expected_differences":[{"at":"reply:transfer/fee","when":".new <= 5"},{"at":"rows:accounts/name"}],"moves":[{"from":"books","to":"accounts","fields":["balance"]}]}"#]]
         .assert_eq(&json);
-        assert_eq!(serde_json::from_str::<Manifest>(&json).unwrap(), manifest);
+        assert_eq!(serde_json::from_str::<AppManifest>(&json).unwrap(), manifest);
+        // Released nodes parse the request with this type.
+        let released: crate::wire::Manifest = serde_json::from_str(&json).unwrap();
+        assert_eq!(released, manifest.clone().into());
+        assert_eq!(AppManifest::from(released), manifest);
     }
 
     #[test]
-    fn unknown_field_is_named_in_error() {
-        let error = Manifest::from_toml("application = \"a\"\nversion = 1\ntabels = []").unwrap_err();
-        assert!(error.to_string().contains("tabels"), "{error}");
+    fn error_names_its_line() {
+        for (mistake, expected) in [
+            ("endpoint = []", "`endpoints`"),
+            ("endpoints = 'payments'", "sequence"),
+            ("tables = [{ nmae = 'a' }]", "nmae"),
+            ("moves = [{ from = 'a' }]", "`to`"),
+        ] {
+            let text = format!("application = 'a'\nversion = 1\n{mistake}\n[[commands]]\nname = 'a'\ninternal = true");
+            let error = AppManifest::from_toml(&text).unwrap_err().to_string();
+            assert!(error.contains("line 3") && error.contains(expected), "{error}");
+        }
     }
 }

@@ -5,6 +5,7 @@ mod change;
 mod dry_run;
 mod internal_commands;
 mod manifest;
+mod plan;
 mod rehearsal;
 
 pub use application::{
@@ -13,13 +14,14 @@ pub use application::{
     VersionSwitch,
 };
 pub use change::{
-    AnyChange, AnyChangeList, Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, NodeReadiness, PlanRequest,
+    Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, ChangeSummary, ChangeSummaryList, NodeReadiness,
     Planned, RevertCause, RevertedAt, Stage, StepRequest, StepTaken, WithoutRequest,
 };
-pub use dry_run::{Check, DryRun, Forecast, StepAhead, Verdict};
-pub use internal_commands::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
+pub use dry_run::{Forecast, PlanCheck, PlanPreview, PlanStep, Verdict};
+pub use internal_commands::InternalCommands;
 pub use manifest::{
-    CommandSpec, DifferenceSpec, DowncastSpec, IndexSpec, Manifest, ManifestError, MoveSpec, Named, SchemaSpec,
-    StreamSpec, TableList, TableSpec, UpcastSpec,
+    AppManifest, CommandDeclaration, DifferenceSpec, DowncastSpec, IndexSpec, ManifestError, MoveDeclaration, Named,
+    SchemaSpec, StreamSpec, TableDeclaration, TableList, UpcastSpec,
 };
+pub use plan::ChangePlan;
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};

@@ -1,4 +1,5 @@
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 
 /// The requirements that a rehearsal must meet before the switch: a number of commands, a duration, or both.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -22,6 +23,18 @@ pub struct RehearsalRequest {
     /// each optionally followed by a JSON pointer to the part that may differ (`rows:accounts/balance`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expected: Vec<String>,
+}
+
+impl RehearsalRequest {
+    /// Deserializes the request from an object only. By default, serde also accepts an array and fills the fields by
+    /// position.
+    pub(in crate::wire) fn deserialize_object<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Self>, D::Error> {
+        let fields = Option::<json::Object>::deserialize(deserializer)?;
+        let request = fields.map(|json::Object(fields)| serde_json::from_value(Value::Object(fields)));
+        request.transpose().map_err(serde::de::Error::custom)
+    }
 }
 
 /// The progress of a rehearsal.

@@ -173,9 +173,12 @@ pub enum HealthCode {
     LevelPending,
     /// A voter will be replaced or removed automatically.
     MembershipPending,
+    // `serde(other)` must be last, so explicit numbers preserve the released discriminant of `Unrecognised`.
+    /// A background task of a node has recently panicked, and is restarted with a back-off.
+    TaskFailing = 52,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
-    Unrecognised,
+    Unrecognised = 51,
 }
 
 /// The state of a cluster, combined from the responses of its members.

@@ -17,7 +17,7 @@ pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, Ra
 pub use setting::{SettingChanged, SettingList, SettingRecord, SettingRequest};
 pub use status::{
     ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
-    MembersCaution, MembersDryRun, MembersRequest, MembersStep, Role, Status, StatusDetails, TimerBacklog,
+    MembersCaution, MembersDryRun, MembersRequest, MembersStep, NodeStatus, Role, TimerBacklog,
 };
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};

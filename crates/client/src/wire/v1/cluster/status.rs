@@ -19,8 +19,9 @@ pub enum Role {
 
 /// The response to `GET /v1/status`: a node's view of itself and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Status {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = StatusDetails))]
+#[non_exhaustive]
+pub struct NodeStatus {
     /// This node's id.
     pub node: u64,
     /// This node's name.
@@ -91,16 +92,6 @@ pub struct Status {
     /// epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolling_since_ms: Option<u64>,
-}
-
-/// The complete response of `GET /v1/status`: a [`Status`], and the fields that were added after release 0.2.0.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[non_exhaustive]
-pub struct StatusDetails {
-    /// The node's view of itself and its cluster.
-    #[serde(flatten)]
-    pub status: Status,
     /// Due timers and row expiries in the node's state. Zero if the node is too old to report them.
     #[serde(default)]
     pub timer_backlog: TimerBacklog,
@@ -122,13 +113,40 @@ pub struct StatusDetails {
     pub notices: Vec<NodeProblem>,
 }
 
-impl StatusDetails {
-    /// Combines the parts of a response.
+impl NodeStatus {
+    /// Returns the status of a node with an empty log, no members and no problems.
     #[must_use]
-    pub fn new(status: Status, timer_backlog: TimerBacklog) -> StatusDetails {
-        StatusDetails {
-            status,
-            timer_backlog,
+    pub fn new(node: u64, name: String, cluster: String, role: Role) -> Self {
+        NodeStatus {
+            node,
+            name,
+            cluster,
+            binary: String::new(),
+            role,
+            term: 0,
+            leader: None,
+            leader_http: None,
+            last: 0,
+            committed: 0,
+            applied: 0,
+            digest: String::new(),
+            refuses: None,
+            clock_off_ms: 0,
+            level: 0,
+            level_faults: Vec::new(),
+            parked: None,
+            troubles: Vec::new(),
+            served_at: Vec::new(),
+            elections: 0,
+            log_ahead_ms: 0,
+            members: Vec::new(),
+            epoch: first_epoch(),
+            lost_behind: None,
+            linked: Vec::new(),
+            process_ms: None,
+            clients: Vec::new(),
+            rolling_since_ms: None,
+            timer_backlog: TimerBacklog::default(),
             failed_timers: None,
             problems: Vec::new(),
             backup: None,

@@ -1,5 +1,6 @@
 //! `seachange app client`: generates a typed client from an application's manifest.
 
+mod compat;
 mod library;
 mod model;
 mod python;
@@ -9,11 +10,10 @@ mod schemas;
 mod syntax;
 mod typescript;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use environment::Environment;
 
 use super::package::Package;
@@ -73,8 +73,8 @@ impl Arguments {
         let text = match &self.library {
             Some(directory) => self.write_with_library(directory, &environment).await?,
             None => {
-                let (manifest, internal) = self.manifest(&environment).await?;
-                write(&without_internal_commands(manifest, &internal), self.lang)?
+                let manifest = self.manifest(&environment).await?;
+                write(&without_internal_commands(manifest), self.lang)?
             }
         };
         match &self.out {
@@ -93,13 +93,13 @@ impl Arguments {
                 return Err(CliError::usage(what, "Omit --library.").into());
             }
         };
-        let (manifest, internal) = self.manifest(environment).await?;
+        let manifest = self.manifest(environment).await?;
         let default = self.directory().map(|directory| directory.join(schemas::DEFAULT_FILE));
         let schemas = match self.schemas.clone().or(default.filter(|path| path.exists())) {
             Some(path) => Schemas::read(&path, &manifest)?,
             None => Schemas::default(),
         };
-        let model = Model::for_library(&without_internal_commands(manifest, &internal), &schemas)?;
+        let model = Model::for_library(&without_internal_commands(manifest), &schemas)?;
         library.write_to(directory)?;
         Ok((library.generate)(&model))
     }
@@ -110,29 +110,31 @@ impl Arguments {
         (self.app.contains(['/', '.']) || directory.join("manifest.toml").exists()).then_some(directory)
     }
 
-    /// Returns the manifest and the names of its internal commands.
-    async fn manifest(&self, environment: &Environment) -> anyhow::Result<(Manifest, BTreeSet<String>)> {
+    async fn manifest(&self, environment: &Environment) -> anyhow::Result<AppManifest> {
         if let Some(directory) = self.directory() {
             let package = Package::read(directory, true)?;
-            return Ok((package.manifest, package.internal_commands));
+            // The generator reports the problems that prevent a client, but not their lines.
+            if let Err(error) = package.check_manifest() {
+                output::progress(format!("warning: {}", output::one_line(&error.what)));
+            }
+            return Ok(package.manifest);
         }
         let admin = self.cluster.admin(environment)?;
         let app = admin.app(&self.app).await?;
         let inactive = || CliError::failed(format!("{} has no active version", self.app), "");
-        let manifest = super::active_version(&app).ok_or_else(inactive)?.manifest.clone();
-        let internal = super::timers::internal_commands(&admin, &self.app, manifest.version).await?;
-        Ok((manifest, internal))
+        let active = super::active_version(&app).ok_or_else(inactive)?;
+        Ok(admin.manifest(active).await?)
     }
 }
 
 /// Removes the commands that clients cannot send.
-fn without_internal_commands(mut manifest: Manifest, internal: &BTreeSet<String>) -> Manifest {
-    manifest.commands.retain(|command| !internal.contains(&command.name));
+fn without_internal_commands(mut manifest: AppManifest) -> AppManifest {
+    manifest.commands.retain(|command| !command.internal);
     manifest
 }
 
 /// Returns the source code of a single-file client.
-fn write(manifest: &Manifest, language: Language) -> Result<String, CliError> {
+fn write(manifest: &AppManifest, language: Language) -> Result<String, CliError> {
     let model = Model::of(manifest)?;
     Ok(match language {
         Language::Python => python::write(&model),
@@ -182,7 +184,7 @@ name = "total"
 "##;
 
     fn written(language: Language) -> String {
-        write(&Manifest::from_toml(MANIFEST).unwrap(), language).unwrap()
+        write(&AppManifest::from_toml(MANIFEST).unwrap(), language).unwrap()
     }
 
     fn assert_has(text: &str, lines: &[&str]) {

@@ -1,6 +1,6 @@
 //! A language-independent model of an application for the client generators: its operations and their types.
 
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use machine::manifest::is_name;
 
 use super::records::Records;
@@ -91,6 +91,8 @@ pub struct Stream {
 /// An object with known fields.
 pub struct Record {
     pub name: String,
+    /// The name without the number that makes it unique.
+    pub stem: String,
     pub about: String,
     pub fields: Vec<Field>,
 }
@@ -132,7 +134,7 @@ impl Model {
     /// # Errors
     /// Fails if a name is invalid. Names become parts of comments and request paths, and no cluster has checked a local
     /// manifest.
-    pub fn of(manifest: &Manifest) -> Result<Model, CliError> {
+    pub fn of(manifest: &AppManifest) -> Result<Model, CliError> {
         let mut records = Records::default();
         let mut model = Model::of_operations(manifest, &Schemas::default(), &mut records)?;
         model.records = records.all;
@@ -143,7 +145,7 @@ impl Model {
     ///
     /// # Errors
     /// See [`Model::of`].
-    pub fn for_library(manifest: &Manifest, schemas: &Schemas) -> Result<Model, CliError> {
+    pub fn for_library(manifest: &AppManifest, schemas: &Schemas) -> Result<Model, CliError> {
         let mut records = Records::with_unions();
         let mut model = Model::of_operations(manifest, schemas, &mut records)?;
         for table in &manifest.tables {
@@ -178,7 +180,7 @@ impl Model {
         matches!(payload, Type::Any | Type::Nullable(_)) || self.records.iter().any(has_no_required_field)
     }
 
-    fn of_operations(manifest: &Manifest, schemas: &Schemas, records: &mut Records) -> Result<Model, CliError> {
+    fn of_operations(manifest: &AppManifest, schemas: &Schemas, records: &mut Records) -> Result<Model, CliError> {
         let commands = manifest.commands.iter().map(|command| &command.name);
         let queries = manifest.queries.iter().map(|query| &query.name);
         let mut names = commands.chain(queries).chain([&manifest.application]);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::wire::CommandSpec;
+use client::wire::CommandDeclaration;
 use serde_json::Value;
 
 use super::model::{Command, Field, Record, Type};
@@ -61,7 +61,7 @@ impl Records {
         }
     }
 
-    pub fn command(&mut self, command: &CommandSpec, schemas: &Schemas) -> Command {
+    pub fn command(&mut self, command: &CommandDeclaration, schemas: &Schemas) -> Command {
         let name = &command.name;
         let version = command.versions.iter().copied().max().unwrap_or(1);
         let payload = match command.schemas.iter().find(|schema| schema.version == version) {
@@ -210,10 +210,11 @@ impl Records {
             .into_iter()
             .chain(numbered)
             .filter(|name| !self.names.contains(name));
-        let name = free.next().unwrap_or(plain);
+        let name = free.next().unwrap_or_else(|| plain.clone());
         self.names.insert(name.clone());
         self.all.push(Record {
             name: name.clone(),
+            stem: plain,
             about: schema["description"].as_str().unwrap_or_default().to_owned(),
             fields,
         });

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use serde_json::Value;
 
 use crate::cli::exit::CliError;
@@ -19,7 +19,7 @@ impl Schemas {
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid, or has a name that the manifest does not declare.
-    pub fn read(path: &Path, manifest: &Manifest) -> Result<Schemas, CliError> {
+    pub fn read(path: &Path, manifest: &AppManifest) -> Result<Schemas, CliError> {
         let read = || {
             let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
             let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
@@ -35,7 +35,7 @@ impl Schemas {
     }
 
     /// Checks every name, so that a misspelled one does not silently leave a value untyped.
-    pub fn new(file: Value, manifest: &Manifest) -> Result<Schemas, String> {
+    pub fn new(file: Value, manifest: &AppManifest) -> Result<Schemas, String> {
         let sections = ["$defs", "commands", "queries", "tables", "streams"];
         check_keys(&file, "the file", &sections)?;
         let declared: [(&str, Vec<&str>); 4] = [

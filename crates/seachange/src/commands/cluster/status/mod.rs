@@ -48,7 +48,7 @@ impl Arguments {
 /// Applies the health rules to responses that this machine collects. `roll` and `entry skip` act on individual members,
 /// so they must not rely on another node's ability to reach them.
 async fn direct_report(admin: &Admin, environment: &Environment) -> anyhow::Result<HealthReport> {
-    let first = admin.status().await.map_err(explain)?;
+    let first = admin.node_status().await.map_err(explain)?;
     Ok(view::check_directly(admin, environment, first).await?.0)
 }
 
@@ -113,7 +113,7 @@ mod tests {
             HealthCode::CaExpiring,
             HealthCode::TokenExpiring,
         ] {
-            let report = report(|it| it.members[0].notices = vec![NodeProblem::new(code, "soon".into())]);
+            let report = report(|it| it.members[0].status.as_mut().unwrap().notices = vec![NodeProblem::new(code, "soon".into())]);
             assert!(!report.ok && !blocks_restart(&report.findings[0]), "{code:?}");
         }
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{
-    ApplicationInfo, ChangeRecord, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth, Status,
+    ApplicationInfo, ChangeRecord, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth,
+    NodeStatus,
 };
 use environment::Environment;
 use serde::Serialize;
@@ -98,7 +99,7 @@ impl View {
     /// # Errors
     /// No node responded.
     pub async fn gather(admin: &Admin, environment: &Environment) -> anyhow::Result<View> {
-        let first = admin.status().await.map_err(explain)?;
+        let first = admin.node_status().await.map_err(explain)?;
         // A node does not test whether it can forward requests to the successor cluster, because the test would send
         // the caller's credentials to another cluster.
         let from_node = health::from_node(admin, &first, None).await;
@@ -144,11 +145,11 @@ impl View {
 pub(super) async fn check_directly(
     admin: &Admin,
     environment: &Environment,
-    first: Status,
+    first: NodeStatus,
 ) -> anyhow::Result<(HealthReport, Listings)> {
     let mut observations = health::observe(admin, environment, &first, None).await;
     // The first node may have been offline, so its member list may be out of date.
-    let ids = |status: &Status| status.members.iter().map(|member| member.node).collect::<Vec<_>>();
+    let ids = |status: &NodeStatus| status.members.iter().map(|member| member.node).collect::<Vec<_>>();
     if ids(observations.newest()) != ids(&first) {
         let newest = observations.newest().clone();
         observations = health::observe(admin, environment, &newest, None).await;

@@ -1,0 +1,57 @@
+//! Plans and manifests of application versions.
+
+use super::Admin;
+use crate::http::escape;
+use crate::wire::{
+    AppManifest, ChangePlan, Code, ExtendedManifest, InternalCommands, PlanPreview, Planned, VersionInfo,
+};
+use crate::{Error, HttpRequest, RequestError, RetryPolicy};
+
+impl Admin {
+    /// Plans the installation or upgrade of an application. Upload its module first.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn plan(&self, plan: &ChangePlan) -> Result<Planned, RequestError> {
+        let request = HttpRequest::post("/v1/changes", "").json(plan)?;
+        Ok(self.http.send_explained(&request).await?.json()?)
+    }
+
+    /// Checks a plan and predicts its steps, without changing anything.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn preview(&self, plan: &ChangePlan) -> Result<PlanPreview, RequestError> {
+        let request = HttpRequest::post("/v1/changes/dry-run", "")
+            .json(plan)?
+            .repeat(RetryPolicy::Freely);
+        Ok(self.http.send_explained(&request).await?.json()?)
+    }
+
+    /// Returns the complete manifest of a version that [`Admin::app`] lists.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn manifest(&self, version: &VersionInfo) -> Result<AppManifest, Error> {
+        let manifest = version.planned();
+        let mut declared = self.internal_commands(&manifest.application).await?;
+        Ok(AppManifest::from(ExtendedManifest {
+            internal_commands: declared.versions.remove(&manifest.version).unwrap_or_default(),
+            endpoints: declared.endpoints.remove(&manifest.version).unwrap_or_default(),
+            manifest,
+        }))
+    }
+
+    /// Returns the internal commands of each version of an application.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn internal_commands(&self, application: &str) -> Result<InternalCommands, Error> {
+        let path = format!("/v1/apps/{}/internal-commands", escape(application));
+        match self.http.get_json(&path).await {
+            // Releases before 0.3.0 have neither the route nor internal commands.
+            Err(error) if error.code() == Code::NotFound => Ok(InternalCommands::default()),
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! Recognizes the messages of releases up to 0.3.0, whose errors have no `reason` field.
+
+use client::RequestError;
+use client::wire::ErrorBody;
+
+/// Returns whether a collection's rule was rejected because it would expire documents earlier.
+pub(crate) fn is_expiry_shortened(failed: &RequestError) -> bool {
+    match &failed.reason {
+        Some(reason) => reason == ErrorBody::EXPIRY_SHORTENED,
+        None => failed.to_string().contains("?shorten_expiry=true"),
+    }
+}
+
+/// Returns whether a message already shows its reason, as in `… (version_not_newer)`. Nodes still append it, for the
+/// sake of released clients.
+pub(super) fn ends_with_reason(message: &str) -> bool {
+    let is_reason = |word: &str| word.contains('_') && word.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    let parts = message.strip_suffix(')').and_then(|rest| rest.rsplit_once(" ("));
+    parts.is_some_and(|(_, word)| is_reason(word))
+}
