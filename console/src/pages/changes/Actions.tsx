@@ -2,6 +2,7 @@ import { ArrowLeftRight, Ban, Check, Lock, ThumbsUp, Undo2 } from "lucide-react"
 import type { ReactNode } from "react";
 import { Link } from "react-router";
 import { isInProgress } from "../../api/cluster";
+import { fieldsOf } from "../../compat/changes";
 import { Notice } from "../../components";
 import { formatCount, plural } from "../../format";
 import { hasBlocker, isBeforeSwitch, migrationPath, movesOf, type Change } from "./change";
@@ -24,8 +25,7 @@ function findingsOf(change: Change): string[] {
   if (hasBlocker(change, "approval_of_rows")) {
     findings.push(`${plural(Math.max(0, ...verified.map(({ failed }) => failed)), "row")} that failed verification`);
   }
-  // The blocker suggests an approval only while the rows that cannot be moved are not approved yet.
-  if (change.blockers.some(({ code, what }) => code === "unfit_rows" && what.includes("change approve"))) {
+  if (hasBlocker(change, "unfit_rows") && !fieldsOf(change).moves_approved) {
     const failed = movesOf(change).filter((move) => move.failed > 0);
     findings.push(...failed.map((move) => `${plural(move.failed, "row")} of table ${move.from} that cannot be moved`));
   }

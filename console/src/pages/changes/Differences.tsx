@@ -1,9 +1,9 @@
 import type { ReactNode } from "react";
 import { useSearchParams } from "react-router";
 import type { Schemas } from "../../api/types";
+import { isFailure, sidesOf } from "../../compat/rehearsalSample";
 import { Diff, Field, Notice } from "../../components";
 import { formatCount } from "../../format";
-import { sidesOf } from "./difference";
 
 type Sample = Schemas["DifferenceRecord"];
 
@@ -40,7 +40,7 @@ export function Differences({ upgrade, samples }: { upgrade: Schemas["ChangeReco
             <option key={idOf(option)} value={idOf(option)}>
               {position + 1} of {samples.length}: {option.command} in entry {formatCount(option.index)}
               {option.place > 0 && `, position ${option.place}`}
-              {option.what.startsWith("failure:") && " (failed)"}
+              {isFailure(option.what) && " (failed)"}
             </option>
           ))}
         </select>
@@ -55,7 +55,7 @@ export function Differences({ upgrade, samples }: { upgrade: Schemas["ChangeReco
       )}
       {notes.map((note, position) => (
         <p key={position} className="muted">
-          {note.replace(/^and (\d+) more$/, "Further differences that the sample does not include: $1")}
+          {note}
         </p>
       ))}
       <details>

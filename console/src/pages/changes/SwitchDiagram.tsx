@@ -1,6 +1,7 @@
 import type { ReactNode } from "react";
 import { endingEvent } from "../../api/changeEvents";
 import type { Schemas } from "../../api/types";
+import { fieldsOf } from "../../compat/changes";
 import { Badge, type Tone } from "../../components";
 import { formatCount } from "../../format";
 import { versionOf, type Change } from "./change";
@@ -17,13 +18,14 @@ const ROLES: Record<Schemas["Stage"], Record<"before" | "after", Role>> = {
   reverted: { before: ["Restored", "good"], after: ["Reverted", "danger"] },
 };
 
-function namesOf({ kind, subject, upgrade }: Change): [before: string | undefined, after: string] | undefined {
+function namesOf(change: Change): [before: string | undefined, after: string] | undefined {
+  const { kind, upgrade } = change;
   if (upgrade) {
     return [upgrade.from == null ? undefined : `Version ${upgrade.from}`, `Version ${upgrade.to}`];
   }
-  const levels = /from (\d+) to (\d+)$/.exec(subject);
-  if (kind === "level" && levels) {
-    return [`Level ${levels[1]}`, `Level ${levels[2]}`];
+  if (kind === "level") {
+    const { from, to } = fieldsOf(change);
+    return [`Level ${from}`, `Level ${to}`];
   }
   if (kind === "security") {
     return ["Previous settings", "New settings"];

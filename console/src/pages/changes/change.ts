@@ -1,6 +1,7 @@
 /** A change of any kind, and its description. */
 
 import type { Schemas } from "../../api/types";
+import { fieldsOf } from "../../compat/changes";
 import { sentence } from "../../format";
 
 type AnyChange = Schemas["AnyChange"];
@@ -29,16 +30,17 @@ export function kindLabel(kind: string): string {
   return KIND_LABELS.get(kind) ?? sentence(kind);
 }
 
-export function titleOf({ kind, subject, history }: Change): string {
+export function titleOf(change: Change): string {
+  const { kind, subject } = change;
+  const { application, from, to, added = [], removed = [] } = fieldsOf(change);
   switch (kind) {
-    case "application": {
-      const upgrade = /^(\S+) from version \d+ to (\d+)$/.exec(subject);
-      return upgrade ? `Upgrade ${upgrade[1]} to version ${upgrade[2]}` : `Install ${subject}`;
-    }
+    case "application":
+      return from == null ? `Install ${subject}` : `Upgrade ${application} to version ${to}`;
     case "members": {
-      // The subject has only the nodes' ids, but the first event has their names.
-      const plan = /^planned: (\w+ \S.*)/s.exec(history[0]?.what ?? "")?.[1];
-      return plan === undefined ? `Change ${subject}` : `Change members: ${plan}`;
+      const step = (verb: string, names: string[]): string[] =>
+        names.length > 0 ? [`${verb} ${names.join(" and ")}`] : [];
+      const steps = [...step("add", added), ...step("remove", removed)];
+      return steps.length > 0 ? `Change members: ${steps.join(", and ")}` : `Change ${subject}`;
     }
     case "level":
       return `Raise ${subject}`;

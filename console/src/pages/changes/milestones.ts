@@ -2,6 +2,7 @@
 
 import { endingEvent, lastEvent, switchEvent } from "../../api/changeEvents";
 import type { Schemas } from "../../api/types";
+import { isLevel1Ready } from "../../compat/changes";
 import { hasBlocker, isBeforeSwitch, type Change } from "./change";
 import { needsOperator } from "./remedies";
 
@@ -36,7 +37,7 @@ const UNFINISHED_LABELS = new Map([
 ]);
 
 function readyStep(change: Change, label: string, activity: string, code: string): Step {
-  const event = lastEvent(change, code) ?? change.history.findLast(({ what }) => /^every (other )?voter/.test(what));
+  const event = lastEvent(change, code) ?? change.history.findLast(isLevel1Ready);
   const isDone = change.stage !== "preparing" && (event !== undefined || change.stage !== "aborted");
   return { label, isDone, event, activity };
 }

@@ -3,6 +3,7 @@
 import { endingEvent } from "../../api/changeEvents";
 import { useAllChanges, useStatus } from "../../api/cluster";
 import type { Schemas } from "../../api/types";
+import { fieldsOf } from "../../compat/changes";
 import { movesOf, versionOf, type Change } from "./change";
 
 /** The level from which the cluster tracks partial rows. */
@@ -22,9 +23,9 @@ function splitTables(change: Change): string[] {
 
 /** Returns whether the cluster is known to have reached `TRACKING_LEVEL` before the entry `switchIndex`. */
 function wasTrackingAt(switchIndex: number, changes: Change[]): boolean {
-  const raise = changes.find(({ kind, subject }) => {
-    const [, from, to] = /from (\d+) to (\d+)$/.exec(subject) ?? [];
-    return kind === "level" && Number(from) < TRACKING_LEVEL && Number(to) >= TRACKING_LEVEL;
+  const raise = changes.find((change) => {
+    const { from, to } = fieldsOf(change);
+    return change.kind === "level" && Number(from) < TRACKING_LEVEL && Number(to) >= TRACKING_LEVEL;
   });
   // The oldest ended changes are discarded first, so a later raise would be retained if an earlier change is.
   return raise
@@ -47,10 +48,9 @@ export function usePartialRows(change: Change): PartialRows {
     return { moves: [], needsApproval: false, untracked: [] };
   }
   const moves = movesOf(change).filter((move) => isTracking && move.switched && (move.failed > 0 || !move.done_ms));
-  const isApproved = change.history.some(({ what }) => what.startsWith("approved: a revert may"));
   return {
     moves,
-    needsApproval: moves.length > 0 && !isApproved,
+    needsApproval: moves.length > 0 && !fieldsOf(change).moves_approved,
     untracked: isTracking && wasTrackingAt(change.switch_index, changes) ? [] : splitTables(change),
   };
 }

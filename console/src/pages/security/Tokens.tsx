@@ -1,9 +1,9 @@
 import { KeyRound } from "lucide-react";
-import type { ReactNode } from "react";
+import { useState, type ReactNode } from "react";
 import { api } from "../../api/client";
 import { useApi } from "../../api/query";
 import type { Schemas } from "../../api/types";
-import { Action, Card, Empty, Loaded, RelativeTime, Table } from "../../components";
+import { Action, Card, Empty, Loaded, Message, Notice, RelativeTime, Table } from "../../components";
 import { cli } from "../../format/shell";
 import { useAdministratorReason } from "./administrator";
 import { AdministratorNotice } from "./AdministratorNotice";
@@ -15,7 +15,23 @@ type Token = Schemas["TokenRecord"];
 const POLL = { pollMs: 5000 };
 const WARNING_DAYS = 7;
 
-function RevokeToken({ token, disabledReason }: { token: Token; disabledReason?: string }): ReactNode {
+interface RevokeProps {
+  token: Token;
+  disabledReason?: string;
+  onWarnings: (warnings: string[]) => void;
+}
+
+function RevokeToken({ token, disabledReason, onWarnings }: RevokeProps): ReactNode {
+  const revoke = async (): Promise<void> => {
+    const { clusters = [] } = await api.delete("/v1/tokens/{token}", { path: { token: token.id } });
+    const missed = clusters.filter(({ applied }) => !applied);
+    onWarnings(
+      missed.map(
+        ({ cluster, addresses, reason }) =>
+          `Token ${token.id} was not revoked in cluster ${cluster} (${addresses.join(", ")}): ${reason}`,
+      ),
+    );
+  };
   return (
     <Action
       label="Revoke"
@@ -27,7 +43,7 @@ function RevokeToken({ token, disabledReason }: { token: Token; disabledReason?:
       disabledReason={disabledReason}
       undo={{ possible: false, detail: "A revoked token cannot be restored. You can create a new one." }}
       command={cli("token", "revoke", token.id)}
-      run={() => api.delete("/v1/tokens/{token}", { path: { token: token.id } })}
+      run={revoke}
       success="The token was revoked."
     >
       <p>
@@ -42,6 +58,8 @@ export function Tokens(): ReactNode {
   const list = useApi("/v1/tokens", undefined, POLL);
   const roles = useApi("/v1/roles", undefined, POLL).data?.roles;
   const disabledReason = useAdministratorReason();
+  const [warnings, setWarnings] = useState<string[]>([]);
+  const addWarnings = (added: string[]): void => setWarnings((shown) => [...shown, ...added]);
   const rolesOf = ({ principal }: Token): string => {
     const names = roles?.filter(({ holders }) => holders.includes(principal)).map(({ name }) => name);
     return names === undefined ? "–" : names.join(", ") || "None";
@@ -51,6 +69,11 @@ export function Tokens(): ReactNode {
   return (
     <>
       <AdministratorNotice />
+      {warnings.map((warning) => (
+        <Notice key={warning} tone="warning" title="Another cluster may still accept the token.">
+          <Message text={warning} />
+        </Notice>
+      ))}
       <Card
         title="Tokens"
         description="A token authenticates a principal. Its id is not part of its secret."
@@ -73,7 +96,9 @@ export function Tokens(): ReactNode {
                 {
                   header: "Actions",
                   kind: "actions",
-                  cell: (token) => <RevokeToken token={token} disabledReason={disabledReason} />,
+                  cell: (token) => (
+                    <RevokeToken token={token} onWarnings={addWarnings} disabledReason={disabledReason} />
+                  ),
                 },
               ]}
             />

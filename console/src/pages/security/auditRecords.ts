@@ -4,6 +4,7 @@ import { api } from "../../api/client";
 import { hasCode } from "../../api/error";
 import { parseJson } from "../../api/json";
 import type { Schemas } from "../../api/types";
+import { describeAuditText } from "../../compat/auditText";
 
 const PAGE_SIZE = 50;
 const SEARCH_BATCH = 1000;
@@ -76,22 +77,6 @@ export interface AuditPage {
   newer?: AuditPosition;
 }
 
-/** Rewords a stored description to match the CLI's commands. */
-function describe({ entry, what = "" }: StoredRecord): string {
-  if (entry === "PlanSecurity") {
-    return what.replace(/^take /, "allow ").replace(/^refuse plaintext/, "require TLS");
-  }
-  if (entry !== "ChangeAccess") {
-    return what;
-  }
-  return what.startsWith("token ")
-    ? `create ${what.replaceAll(", give ", ", grant ")}`
-    : what
-        .replace(/^give /, "grant ")
-        .replace(/^take /, "revoke ")
-        .replace(/^require none$/, "stop requiring credentials");
-}
-
 function decode({ offset, time_ms: timeMs, value }: Schemas["PartitionRecord"]): AuditRecord {
   // The API uses base64 for text that contains DEL, which JSON does not escape.
   const bytes = (base64: string): Uint8Array => Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
@@ -99,7 +84,7 @@ function decode({ offset, time_ms: timeMs, value }: Schemas["PartitionRecord"]):
   const stored = parseJson(text) as StoredRecord;
   const name = RENAMED.get(stored.entry) ?? stored.entry;
   const action = ACTIONS.get(name) ?? name.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
-  return { ...stored, offset, timeMs, action, detail: describe(stored) };
+  return { ...stored, offset, timeMs, action, detail: describeAuditText(stored.entry, stored.what) };
 }
 
 function matches(record: AuditRecord, { principal, text, outcome }: AuditFilter): boolean {

@@ -1,10 +1,11 @@
 /** The requests that check and plan a deployment. */
 
 import { api, send } from "../../../api/client";
+import { ApiError } from "../../../api/error";
 import type { Schemas } from "../../../api/types";
 import { hasPrograms } from "../manifest";
 import type { PlanFields } from "./options";
-import { readPackage, type Package } from "./package";
+import { readPackage, withLine, type Package } from "./package";
 import { MANIFEST } from "./source";
 import { parseToml } from "./toml";
 
@@ -20,8 +21,19 @@ function planRequest({ manifest, module }: Package, fields: PlanFields): Schemas
   return { manifest, code: module ? { module: module.digest } : { native: true }, ...fields };
 }
 
-export function dryRun(contents: Package, fields: PlanFields, signal?: AbortSignal): Promise<Schemas["DryRun"]> {
-  return api.post("/v1/changes/dry-run", { body: planRequest(contents, fields), signal });
+/** Throws the rejection of a plan again, with the line of the manifest that caused it. */
+function rethrow({ text }: Package, error: unknown): never {
+  if (error instanceof ApiError) {
+    throw new ApiError(error.code, error.status, withLine(text, error.problem.pointer, error.message), error.problem);
+  }
+  throw error;
+}
+
+export async function dryRun(contents: Package, fields: PlanFields, signal?: AbortSignal): Promise<Schemas["DryRun"]> {
+  const request = api.post("/v1/changes/dry-run", { body: planRequest(contents, fields), signal });
+  const report = await request.catch((error: unknown) => rethrow(contents, error));
+  const checks = report.checks.map((check) => ({ ...check, what: withLine(contents.text, check.pointer, check.what) }));
+  return { ...report, checks };
 }
 
 async function uploadAndPlan(contents: Package, fields: PlanFields): Promise<number> {
@@ -30,7 +42,8 @@ async function uploadAndPlan(contents: Package, fields: PlanFields): Promise<num
     const body = new Blob([module.bytes]);
     await api.put("/v1/modules/{module}", { path: { module: module.digest }, body, timeoutMs: UPLOAD_TIMEOUT_MS });
   }
-  return (await api.post("/v1/changes", { body: planRequest(contents, fields) })).change;
+  const request = api.post("/v1/changes", { body: planRequest(contents, fields) });
+  return (await request.catch((error: unknown) => rethrow(contents, error))).change;
 }
 
 async function transformFile(file: string): Promise<File> {

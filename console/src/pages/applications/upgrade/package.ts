@@ -7,7 +7,7 @@ import { isJsonObject, parseExact } from "../../../api/json";
 import { formatBytes } from "../../../format";
 import type { Manifest } from "../manifest";
 import { MANIFEST, resolvePath, type Source } from "./source";
-import { parseToml } from "./toml";
+import { lineOf, parseToml } from "./toml";
 
 const MODULE_BYTES_MAX = 8 << 20;
 const SCHEMA_BYTES_MAX = 64 << 10;
@@ -20,6 +20,8 @@ type Bytes = Uint8Array<ArrayBuffer>;
 export interface Package {
   /** The manifest, with its schema files inlined. Only `application` and `version` are known to be valid. */
   manifest: Manifest;
+  /** The text of the manifest, for the line numbers of errors. */
+  text: string;
   /** The module, unless the code is linked into the server binary. */
   module?: { bytes: Bytes; digest: string };
 }
@@ -75,10 +77,21 @@ function decode(bytes: Bytes, name: string, keepsByteOrderMark: boolean): string
   }
 }
 
-async function readManifest(reader: PackageReader): Promise<Record<string, unknown>> {
+/** Prefixes a message with the manifest's line, if `pointer` is a JSON pointer to a declaration within a plan. */
+export function withLine(text: string, pointer: unknown, message: string): string {
+  const [, field, ...keys] = typeof pointer === "string" ? pointer.split("/") : [];
+  const path = keys.map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
+  const line = field === "manifest" ? lineOf(text, path) : undefined;
+  return line === undefined ? message : `\`${MANIFEST}\`, line ${line}: ${message}`;
+}
+
+async function readManifest(reader: PackageReader): Promise<string> {
   const remedy = "Choose the directory that contains the manifest and the module.";
   const bytes = await reader.read("manifest", MANIFEST, MANIFEST_BYTES_MAX, { missing: remedy, large: remedy });
-  const text = decode(bytes, MANIFEST, false);
+  return decode(bytes, MANIFEST, false);
+}
+
+function parseManifest(text: string): Record<string, unknown> {
   let manifest: Record<string, unknown>;
   try {
     manifest = parseToml(text);
@@ -86,13 +99,13 @@ async function readManifest(reader: PackageReader): Promise<Record<string, unkno
     throw new Error(`\`${MANIFEST}\` is invalid. ${messageOf(error)}`, { cause: error });
   }
   if (typeof manifest.application !== "string" || !/^[a-z][a-z0-9_-]{0,63}$/.test(manifest.application)) {
-    throw new Error(
-      `\`${MANIFEST}\` must set \`application\` to a name of up to 64 lowercase letters, digits, hyphens and ` +
-        "underscores that starts with a letter.",
-    );
+    const message =
+      "The manifest must set `application` to a name of up to 64 lowercase letters, digits, hyphens and " +
+      "underscores that starts with a letter.";
+    throw new Error(withLine(text, "/manifest/application", message));
   }
   if (!Number.isInteger(manifest.version)) {
-    throw new Error(`\`${MANIFEST}\` must set \`version\` to a number, starting at 1.`);
+    throw new Error(withLine(text, "/manifest/version", "The manifest must set `version` to a number, starting at 1."));
   }
   return manifest;
 }
@@ -101,28 +114,26 @@ function objectsIn(value: unknown): Record<string, unknown>[] {
   return Array.isArray(value) ? value.filter(isJsonObject) : [];
 }
 
-async function inlineSchemas(reader: PackageReader, manifest: Record<string, unknown>): Promise<void> {
-  for (const entry of objectsIn(manifest.commands).flatMap(({ schemas }) => objectsIn(schemas))) {
-    const { file } = entry;
-    if (typeof file !== "string") {
-      continue;
-    }
-    if (entry.schema != null) {
-      throw new Error(`A schema in \`${MANIFEST}\` has both \`file\` and \`schema\`. Remove one of them.`);
-    }
-    const bytes = await reader.read("schema", file, SCHEMA_BYTES_MAX, {
-      missing: "Add it with “Choose files”, or choose a directory that contains it.",
-      large: "Shorten it.",
-    });
-    const text = decode(bytes, file, true);
-    try {
-      entry.schema = parseExact(text);
-    } catch (error) {
-      const reason = text.startsWith("\ufeff") ? "It starts with a byte order mark." : messageOf(error);
-      throw new Error(`The schema \`${file}\` is not valid JSON. ${reason}`, { cause: error });
-    }
-    delete entry.file;
+async function inlineSchema(reader: PackageReader, entry: Record<string, unknown>): Promise<void> {
+  const { file } = entry;
+  if (typeof file !== "string") {
+    return;
   }
+  if (entry.schema != null) {
+    throw new Error("A schema has both `file` and `schema`. Remove one of them.");
+  }
+  const bytes = await reader.read("schema", file, SCHEMA_BYTES_MAX, {
+    missing: "Add it with “Choose files”, or choose a directory that contains it.",
+    large: "Shorten it.",
+  });
+  const text = decode(bytes, file, true);
+  try {
+    entry.schema = parseExact(text);
+  } catch (error) {
+    const reason = text.startsWith("\ufeff") ? "It starts with a byte order mark." : messageOf(error);
+    throw new Error(`The schema \`${file}\` is not valid JSON. ${reason}`, { cause: error });
+  }
+  delete entry.file;
 }
 
 async function readModule(reader: PackageReader, name: unknown): Promise<Package["module"]> {
@@ -146,8 +157,18 @@ async function readModule(reader: PackageReader, name: unknown): Promise<Package
 /** Reads the package in one of the source's directories. A native package has no module. */
 export async function readPackage(source: Source, directory: string, isNative: boolean): Promise<Package> {
   const reader = new PackageReader(source, directory);
-  const manifest = await readManifest(reader);
-  await inlineSchemas(reader, manifest);
-  const module = isNative ? undefined : await readModule(reader, manifest.module);
-  return { manifest: manifest as Manifest, module };
+  const text = await readManifest(reader);
+  const manifest = parseManifest(text);
+  const failAt =
+    (pointer: string) =>
+    (error: unknown): never => {
+      throw new Error(withLine(text, pointer, messageOf(error)), { cause: error });
+    };
+  for (const [outer, { schemas }] of objectsIn(manifest.commands).entries()) {
+    for (const [inner, entry] of objectsIn(schemas).entries()) {
+      await inlineSchema(reader, entry).catch(failAt(`/manifest/commands/${outer}/schemas/${inner}/file`));
+    }
+  }
+  const module = isNative ? undefined : await readModule(reader, manifest.module).catch(failAt("/manifest/module"));
+  return { manifest: manifest as Manifest, text, module };
 }

@@ -1,6 +1,7 @@
 /**
  * Splits the description of a rehearsal sample into the results of the two versions. A description is a list such as
  * `reply:transfer/fee: none → 1; rows:accounts/balance ada: 5 → 4; and 2 more`. Values stay text, so numbers are exact.
+ * The log stores only this text, so its syntax is frozen. The result is used only for display.
  */
 
 const ASPECTS = "reply|events|rows|way-back|timers|calls|expiry|failure";
@@ -36,6 +37,11 @@ function headingOf(aspect: string, name: string, key: string): string {
   }
 }
 
+/** Returns whether only the new version failed. */
+export function isFailure(description: string): boolean {
+  return description.startsWith("failure:");
+}
+
 export function sidesOf(description: string): Sides {
   const before: string[] = [];
   const after: string[] = [];
@@ -45,7 +51,7 @@ export function sidesOf(description: string): Sides {
     const [, aspect = "", name = "", pointer, key = "", values = ""] = LOCATION.exec(part) ?? [];
     const pair = values.split(ARROW);
     if (pair.length !== 2) {
-      notes.push(part);
+      notes.push(part.replace(/^and (\d+) more$/, "Further differences that the sample does not include: $1"));
       continue;
     }
     const heading = headingOf(aspect, name, key);
