@@ -7,7 +7,7 @@ use machine::kafka::{Code, KafkaError, Record, Sequenced};
 use machine::{Offset, TimeMs};
 use record_batch::{HEADER_BYTES, Header, Marker, put_record};
 
-use crate::compression::{Budget, decompress};
+use crate::compression::{Budget, read_portable};
 use crate::limits::ELEMENTS_MAX;
 
 /// A complete batch with a valid checksum.
@@ -55,12 +55,17 @@ impl Batch {
             return Err(Code::INVALID_RECORD.with_reason("the batch has unknown attributes"));
         }
         let codec = (header.attributes & Header::COMPRESSION) as u8;
-        let decompressed = decompress(codec, bytes.slice(HEADER_BYTES..), budget)?;
-        Ok(Batch {
+        let content = read_portable(codec, bytes.slice(HEADER_BYTES..), budget)?;
+        let mut batch = Batch {
             header,
             bytes,
-            decompressed,
-        })
+            decompressed: content.decompressed,
+        };
+        if let Some(records) = content.recompressed {
+            batch.bytes = sealed([&header.to_bytes()[..], &records].concat());
+            batch.header = Header::parse(&batch.bytes).map_err(|_| damaged())?;
+        }
+        Ok(batch)
     }
 
     /// Returns the record count from the header.

@@ -7,7 +7,7 @@ pub const REQUEST_BYTES_MAX: usize = 32 << 20;
 pub const ELEMENTS_MAX: usize = 100_000;
 /// The maximum size of a batch after decompression.
 pub const DECOMPRESSED_BYTES_MAX: usize = 24 << 20;
-/// The maximum number of members in a gzip-compressed HTTP body. A new record batch may have only one.
+/// The maximum number of members in a gzip-compressed HTTP body or record batch.
 pub const GZIP_MEMBERS_MAX: usize = 4096;
 /// The maximum size of a request from a client that has not yet authenticated.
 pub const SIGN_IN_BYTES_MAX: usize = 64 << 10;

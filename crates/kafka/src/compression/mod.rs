@@ -3,11 +3,12 @@
 //! A limit on the output does not bound the work: empty gzip members and empty deflate blocks cost time and produce
 //! nothing.
 //!
-//! Consumers receive a batch as its producer compressed it, so a new batch must be in a form that both librdkafka and
-//! the Java client read. Stored batches are exempt, because earlier releases accepted more.
+//! Consumers receive a batch as it is stored, so a new batch is compressed again unless both librdkafka and the Java
+//! client read its form. Stored batches are exempt, because earlier releases stored other forms.
 
 mod gzip;
 mod lz4;
+mod recompress;
 mod zstd;
 
 use std::io::{self, BufRead, Read};
@@ -15,6 +16,7 @@ use std::io::{self, BufRead, Read};
 use bytes::Bytes;
 use machine::kafka::{Code, KafkaError};
 
+pub(crate) use self::recompress::read_portable;
 use crate::limits::{DECOMPRESSED_BYTES_MAX, GZIP_MEMBERS_MAX};
 
 /// The magic of Java's (xerial) snappy streams. It is followed by two 4-byte versions, and then by length-prefixed
@@ -84,7 +86,7 @@ impl From<Error> for KafkaError {
 }
 
 /// Decompresses by the codec number in a batch's attributes.
-pub(crate) fn decompress(codec: u8, compressed: Bytes, budget: Budget<'_>) -> Result<Bytes, KafkaError> {
+fn decompress(codec: u8, compressed: Bytes, budget: Budget<'_>) -> Result<Bytes, KafkaError> {
     let is_new = budget.origin == Origin::Client;
     let decompressed = match codec {
         0 => return Ok(compressed),
@@ -287,11 +289,20 @@ mod tests {
         }
     }
 
-    /// Asserts that a producer cannot send `input`, and that it still yields `content` if it is stored.
+    /// Asserts that a producer's `input` is never stored as it is, and that it yields `content` if it is already stored.
     #[track_caller]
     fn assert_only_stored(codec: u8, input: &[u8], content: &[u8]) {
         let input = Bytes::copy_from_slice(input);
         assert_eq!(Code::of(&unpack(codec, input.clone())), Code::INVALID_RECORD);
+        let sent = read_portable(codec, input.clone(), Budget::for_client(&|| false));
+        if codec == 4 {
+            assert_eq!(Code::of(&sent), Code::INVALID_RECORD);
+        } else {
+            assert_eq!(
+                unpack(codec, sent.unwrap().recompressed.unwrap().into()).unwrap(),
+                content
+            );
+        }
         let stored = super::decompress(codec, input, Budget::for_stored(&|| false));
         assert_eq!(stored.unwrap(), content);
     }
@@ -344,7 +355,13 @@ mod tests {
     }
 
     #[test]
-    fn unportable_lz4_frames_are_rejected() {
+    fn unportable_lz4_frames_are_recompressed() {
+        let large = vec![7; (1 << 20) + 9];
+        assert_only_stored(
+            3,
+            &lz4_frame(FrameInfo::new().block_mode(BlockMode::Linked), &large),
+            &large,
+        );
         let linked = lz4_frame(FrameInfo::new().block_mode(BlockMode::Linked), b"x");
         assert_only_stored(3, &linked, b"x");
         let legacy = [0x02, 0x21, 0x4c, 0x18, 2, 0, 0, 0, 0x10, b'x'];
@@ -449,7 +466,12 @@ mod tests {
         for (codec, compressed) in compress_with_all_codecs(b"records") {
             assert_eq!(unpack(codec, compressed.clone().into()).unwrap(), "records");
             assert!(
-                unpack(codec, [&compressed[..], b"more"].concat().into()).is_err(),
+                read_portable(
+                    codec,
+                    [&compressed[..], b"more"].concat().into(),
+                    Budget::for_client(&|| false)
+                )
+                .is_err(),
                 "{codec}"
             );
         }
