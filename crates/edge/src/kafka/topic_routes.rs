@@ -107,6 +107,7 @@ fn configs(input: TopicRequest) -> BTreeMap<String, Option<String>> {
 }
 
 async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Written<TopicChanged>, ApiError> {
+    let change = super::topics::prepare(change, &api.cluster.catalog());
     api.commit(request, Body::ChangeTopic(change), false, |index| TopicChanged {
         index: index.0,
     })

@@ -9,7 +9,7 @@ use kafka::messages::{
     Trimmed,
 };
 use machine::kafka::{ChangeTopic, Code, KafkaError, Topic, TopicStep};
-use machine::{Body, Decision, Index, Offset, Setting};
+use machine::{Body, Catalog, Decision, Index, Offset, Setting};
 
 use super::configs::topic_configs;
 use super::connection::{Connection, find};
@@ -33,6 +33,16 @@ pub(super) fn refusal(decision: Decision) -> KafkaError {
         _ => Code::POLICY_VIOLATION,
     };
     code.with_reason(reason)
+}
+
+/// Logs the warnings about a change, and returns the change to propose.
+pub(super) fn prepare(change: ChangeTopic, catalog: &Catalog) -> ChangeTopic {
+    if Topic::is_name(&change.topic) {
+        for warning in change.warnings(catalog.kafka_batch_bytes_max()) {
+            tracing::warn!(topic = change.topic, "{warning}");
+        }
+    }
+    change.without_ignored_values(catalog)
 }
 
 impl Connection {
@@ -65,6 +75,7 @@ impl Connection {
         };
         self.require(&change.required_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
         let catalog = self.broker.fresh_for_admin().await?;
+        let change = prepare(change, &catalog);
         change.precheck(&catalog).map_err(refusal)?;
         let topic = change.outcome(&catalog, Index(0)).map_err(refusal)?;
         ChangeTopic::check_policy(&catalog, &topic, |stream| self.broker.topics.extent(stream).end).map_err(refusal)?;

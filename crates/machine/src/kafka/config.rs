@@ -160,6 +160,18 @@ impl ConfigValues {
     }
 }
 
+/// Returns a description of the valid values if `value` is invalid for an option that level 2 does not validate.
+pub(super) fn ignored(name: &str, value: &str) -> Option<String> {
+    let config = CONFIGS
+        .iter()
+        .find(|config| config.name == name && config.before_level_3 == Stored)?;
+    let mut value = value.trim().to_owned();
+    if config.values == Boolean {
+        value.make_ascii_lowercase();
+    }
+    config.values.expected(&value)
+}
+
 /// Validates an option's value and returns its normalized form. A value that `is_copied` from another cluster may have
 /// been stored there without validation.
 pub(super) fn checked(catalog: &Catalog, name: &str, value: &str, is_copied: bool) -> Result<String, String> {

@@ -56,29 +56,57 @@ impl ChangeTopic {
     /// # Errors
     /// Returns the refusal.
     pub fn precheck(&self, catalog: &Catalog) -> Result<(), Decision> {
-        let (name, max) = (&self.topic, catalog.kafka_batch_bytes_max());
-        let (TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. }) = &self.step else {
-            return Ok(());
-        };
+        let name = &self.topic;
         if let TopicStep::Create { .. } = self.step
             && let Some(owner) = reserved_for(catalog, name)
         {
             let reason = format!("the topic name {name} is reserved for {owner}: choose another name");
             return Err(refused("topic_invalid", reason));
         }
-        let requested = configs.get(Config::BATCH_BYTES.name).and_then(Option::as_deref);
-        let stored = catalog.topics.get(name).map(|topic| topic.text(Config::BATCH_BYTES));
-        let bytes = requested.filter(|_| requested != stored);
-        if bytes.and_then(|bytes| bytes.trim().parse::<u64>().ok()) > Some(max as u64) {
-            let reason = format!(
-                "max.message.bytes exceeds the largest batch that the cluster can store at level {}: set at most {max} \
-                 ({} MiB)",
-                catalog.cluster.level,
-                max >> 20
-            );
-            return Err(refused("topic_config_invalid", reason));
-        }
         Ok(())
+    }
+
+    /// Describes the parts of the change that are accepted, but do not have the effect that they have in Kafka.
+    #[must_use]
+    pub fn warnings(&self, batch_bytes_max: usize) -> Vec<String> {
+        let (TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. }) = &self.step else {
+            return Vec::new();
+        };
+        let mut warnings = Vec::new();
+        if matches!(self.step, TopicStep::Create { .. }) && Topic::is_internal_name(&self.topic) {
+            warnings.push(format!(
+                "{} is an ordinary topic, because Seachange has no internal topics",
+                self.topic
+            ));
+        }
+        for (name, value) in configs {
+            let Some(value) = value else { continue };
+            if let Some(expected) = config::ignored(name, value) {
+                warnings.push(format!(
+                    "the value of {name} is invalid, and is ignored: expected {expected}"
+                ));
+            } else if name == Config::BATCH_BYTES.name && value.trim().parse().ok() > Some(batch_bytes_max as u64) {
+                warnings.push(format!(
+                    "{name} exceeds the cluster's limit: batches of more than {batch_bytes_max} bytes are still rejected"
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// Removes the invalid values that level 2 accepts and ignores, because apply refuses them from level 3 on.
+    #[must_use]
+    pub fn without_ignored_values(mut self, catalog: &Catalog) -> ChangeTopic {
+        if let TopicStep::Create { configs, .. } | TopicStep::Alter { configs, .. } = &mut self.step
+            && catalog.has(Feature::TopicConfigs)
+        {
+            configs.retain(|name, value| {
+                value
+                    .as_ref()
+                    .is_none_or(|value| config::ignored(name, value).is_none())
+            });
+        }
+        self
     }
 
     /// Refuses a change of the cleanup policy that would require converting records. `end_of` returns the end offset of
@@ -119,17 +147,24 @@ impl ChangeTopic {
     }
 }
 
+impl Topic {
+    /// Returns whether Kafka uses the name for one of its internal topics.
+    #[must_use]
+    pub fn is_internal_name(name: &str) -> bool {
+        matches!(
+            name,
+            "__cluster_metadata"
+                | "__consumer_offsets"
+                | "__remote_log_metadata"
+                | "__share_group_state"
+                | "__transaction_state"
+        )
+    }
+}
+
 /// Returns what a name is reserved for, if it is not the name of a listed topic.
 fn reserved_for(catalog: &Catalog, name: &str) -> Option<&'static str> {
-    const INTERNAL: [&str; 5] = [
-        "__cluster_metadata",
-        "__consumer_offsets",
-        "__remote_log_metadata",
-        "__share_group_state",
-        "__transaction_state",
-    ];
     match catalog.source(name) {
-        None if INTERNAL.contains(&name) => Some("one of Kafka's internal topics, which Seachange does not have"),
         _ if is_free_audit_version(catalog, name) => None,
         Some(Source::Stream {
             stream: AUDIT_STREAM, ..

@@ -410,12 +410,14 @@ fn batch_limit_depends_on_the_level() {
     ] {
         let run = Run::at(Level(level));
         let catalog = run.machine.catalog();
-        let is_accepted = |bytes: usize| {
+        let is_honored = |bytes: usize| {
             let configs = [("max.message.bytes".into(), Some(bytes.to_string()))].into();
             let (topic, step) = ("t".into(), TopicStep::Create { partitions: 1, configs });
-            ChangeTopic { topic, step }.precheck(catalog).is_ok()
+            ChangeTopic { topic, step }
+                .warnings(catalog.kafka_batch_bytes_max())
+                .is_empty()
         };
-        assert!(is_accepted(batch_max) && !is_accepted(batch_max + 1));
+        assert!(is_honored(batch_max) && !is_honored(batch_max + 1));
         let limits = [Body::Kafka(Vec::new()), Body::Tick].map(|body| catalog.entry_bytes_max(&body));
         assert_eq!(limits, [entry_max, ENTRY_BYTES_MAX]);
     }

@@ -2,6 +2,8 @@
 
 use client::wire::TopicRequest;
 use environment::Environment;
+use machine::kafka::{ChangeTopic, TopicStep};
+use machine::limits::LARGE_KAFKA_BATCH_BYTES_MAX;
 
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
@@ -80,8 +82,34 @@ impl Command {
             }
             Command::Delete(named) => (named, "deleted", admin(named)?.delete_topic(&named.topic).await?),
         };
+        for warning in self.warnings() {
+            output::progress(format!("warning: {warning}"));
+        }
         let text = format!("topic {} was {done} at index {}", named.topic, changed.index);
         named.cluster.print(&changed, text)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let (Command::Create(arguments) | Command::Alter(arguments)) = self else {
+            return Vec::new();
+        };
+        let set = arguments
+            .request()
+            .configs
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty());
+        let configs = set.map(|(name, value)| (name, Some(value))).collect();
+        let partitions = arguments.partitions;
+        let step = if let Command::Create(_) = self {
+            TopicStep::Create {
+                partitions: partitions.unwrap_or(1),
+                configs,
+            }
+        } else {
+            TopicStep::Alter { partitions, configs }
+        };
+        let topic = arguments.named.topic.clone();
+        ChangeTopic { topic, step }.warnings(LARGE_KAFKA_BATCH_BYTES_MAX)
     }
 }
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::binary::log_line;
 use crate::permissions::Secured;
+use crate::wait::until_some;
 
 impl Connection {
     async fn describe(&mut self, topic: MetadataTopic) -> TopicMetadata {
@@ -24,17 +25,8 @@ impl Connection {
 
     /// Polls Metadata until the response satisfies `is_expected`.
     async fn metadata_until(&mut self, is_expected: impl Fn(&MetadataResponse) -> bool) -> MetadataResponse {
-        let environment = real::environment();
-        let poll = async {
-            loop {
-                let response = self.call_in(13, &Metadata::default()).await;
-                if is_expected(&response) {
-                    return response;
-                }
-                environment.sleep(Duration::from_millis(50)).await;
-            }
-        };
-        timeout(&environment, Duration::from_secs(60), poll).await.unwrap()
+        let attempt = async || Some(self.call_in(13, &Metadata::default()).await).filter(&is_expected);
+        until_some(&real::environment(), "the metadata", attempt).await
     }
 
     async fn create(&mut self, name: &str, configs: &[(&str, &str)]) -> CreatedTopic {
@@ -89,9 +81,10 @@ async fn topics_work_or_are_clearly_rejected() {
     let too_large = (LARGE_KAFKA_BATCH_BYTES_MAX + 1).to_string();
     for (name, configs, code) in [
         ("audit", &[][..], Code::INVALID_TOPIC_EXCEPTION),
-        ("__consumer_offsets", &[], Code::INVALID_TOPIC_EXCEPTION),
-        ("u", &[("max.message.bytes", &*too_large)], Code::INVALID_CONFIG),
-        ("u", &[("segment.bytes", "many")], Code::INVALID_CONFIG),
+        ("__consumer_offsets", &[], Code::NONE),
+        ("large", &[("max.message.bytes", &*too_large)], Code::NONE),
+        ("ignored", &[("segment.bytes", "many")], Code::NONE),
+        ("u", &[("retention.ms", "long")], Code::INVALID_CONFIG),
         (
             "u",
             &[("cleanup.policy", "compact"), ("remote.storage.enable", "TRUE")],
