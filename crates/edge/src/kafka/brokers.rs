@@ -127,6 +127,10 @@ pub(super) async fn run(broker: Arc<Broker>) {
         .is_some()
     {
         let (catalog, known) = (broker.cluster.catalog(), broker.topics.state().1.brokers);
+        // Without this, the first client to ask would wait for a leader that is not new.
+        if let leader @ Some(_) = broker.leader() {
+            broker.observe_leader(id_of(leader), false);
+        }
         let is_member = catalog.cluster.nodes.contains_key(&broker.node);
         let leader = broker.cluster.status().leader;
         let Some(leader) = leader.filter(|_| is_member && catalog.serves() && catalog.has(Feature::KafkaListeners))

@@ -19,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, B
 
 use super::Broker;
 use super::fetch_session::FetchSession;
+use super::leader_epoch::EpochPolicy;
 use super::redirect::{Eviction, Purpose};
 use crate::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::limits::INPUT_BYTES;
@@ -44,6 +45,7 @@ pub(super) struct Connection {
     /// Whether authentication has failed. The connection closes after the error response is sent.
     pub is_refused: bool,
     pub fetches: FetchSession,
+    pub epoch_policy: EpochPolicy,
     /// Member ids issued with `MEMBER_ID_REQUIRED` that the client has not joined with yet.
     pub offered: VecDeque<String>,
 }
@@ -64,6 +66,7 @@ pub(crate) async fn serve(
         sasl: None,
         is_refused: false,
         fetches: FetchSession::default(),
+        epoch_policy: EpochPolicy::default(),
         offered: VecDeque::new(),
     };
     let ((input, output), (responses, pending)) = (tokio::io::split(stream), mpsc::unbounded_channel());
@@ -159,11 +162,10 @@ impl Connection {
         let api = Api::of(key).map(|api| api.name).or_else(|| kafka::api_name(key));
         let client_id = &header.client[..header.client.floor_char_boundary(machine::limits::PRINCIPAL_BYTES_MAX)];
         tracing::debug!(api, version, bytes, "received a Kafka request");
-        // The body of ApiVersions is not needed, and its version may be newer than any that this node knows.
-        let request = if key == ApiVersions::API.key {
-            Ok(Request::ApiVersions(ApiVersions::default()))
-        } else {
-            Request::read(&header, &mut reader)
+        let request = match Request::read(&header, &mut reader) {
+            // The body of ApiVersions is optional, because its version may be newer than any that this node knows.
+            Err(_) if key == ApiVersions::API.key => Ok(Request::ApiVersions(ApiVersions::default())),
+            request => request,
         };
         let api = api.unwrap_or("an unknown API");
         match request {
@@ -246,7 +248,7 @@ impl Connection {
         let broker = self.broker.clone();
         let frame = match request {
             Request::Produce(request) => return self.produce(header, request).await,
-            Request::ApiVersions(_) => self.api_versions(header),
+            Request::ApiVersions(request) => self.api_versions(header, &request),
             Request::SaslHandshake(request) => broker.respond(&header, &self.sasl_handshake(&header, &request)),
             Request::SaslAuthenticate(request) => {
                 broker.respond(&header, &self.sasl_authenticate(&request.bytes).await)

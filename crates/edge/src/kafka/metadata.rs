@@ -15,16 +15,10 @@ use machine::{Feature, Index, NodeId, Setting};
 
 use super::brokers::{BrokerView, describe, id_of};
 use super::connection::Connection;
+use super::leader_epoch::EpochPolicy;
 use super::topic_ids::{derive, id_of_topic};
 use super::{acls, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
-
-/// The leader epoch of every partition, in every cluster.
-///
-/// Clients ignore metadata whose epoch is lower than one that they have seen, and a Raft term decreases in a restore or
-/// a migration. Clients need no epochs here: served records are never truncated, and a quorum confirms the leader in
-/// each response. The value exceeds any term that an earlier release has reported.
-const LEADER_EPOCH: i32 = 1 << 30;
 
 /// The key types of FindCoordinator.
 const GROUP_KEY: i8 = 0;
@@ -43,7 +37,7 @@ struct Destination {
 /// The partition count and the id of a topic, or the error for a topic that was not found.
 type Found = Result<(u32, Uuid), Code>;
 
-fn topic_metadata(requested: MetadataTopic, found: Found, brokers: &BrokerView) -> TopicMetadata {
+fn topic_metadata(requested: MetadataTopic, found: Found, brokers: &BrokerView, leader_epoch: i32) -> TopicMetadata {
     let is_invalid = requested.name.as_deref().is_some_and(|name| !Topic::is_name(name));
     let (code, (count, id)) = match found {
         Ok(found) => (Code::NONE, found),
@@ -58,7 +52,7 @@ fn topic_metadata(requested: MetadataTopic, found: Found, brokers: &BrokerView) 
         code: brokers.leader.map_or(Code::LEADER_NOT_AVAILABLE, |_| Code::NONE),
         partition,
         leader: brokers.leader.unwrap_or(-1),
-        leader_epoch: LEADER_EPOCH,
+        leader_epoch,
         replicas: [&live[..], &offline].concat(),
         in_sync: live.clone(),
         offline: offline.clone(),
@@ -147,7 +141,7 @@ impl Connection {
         // Version 0 cannot encode a null topic list, so an empty list requests all topics.
         let requested = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
         let requested = requested.map(distinct);
-        let Destination { brokers, successor } = self.destination().await;
+        let (Destination { brokers, successor }, leader_epoch) = self.destination_and_epoch(header).await;
         let may_create = request.may_create && brokers.leader.is_some() && successor.is_none();
         let refused = match &requested {
             Some(requested) if may_create => self.create_on_first_use(requested).await,
@@ -179,7 +173,7 @@ impl Connection {
                 topic.name = broker.topic_names.name(&catalog, topic.id).ok();
             }
             let found = topic.name.as_deref().map_or(Err(Code::UNKNOWN_TOPIC_ID), find);
-            let mut described = topic_metadata(topic, found, &brokers);
+            let mut described = topic_metadata(topic, found, &brokers, leader_epoch);
             if let Some(name) = described.name.as_deref().filter(|_| request.with_topic_operations) {
                 described.operations = self.authorized_operations(acls::TOPIC, name);
             }
@@ -194,6 +188,31 @@ impl Connection {
             cluster: brokers.cluster,
             brokers: brokers.live,
             ..Default::default()
+        }
+    }
+
+    /// Returns the destination and its leader epoch. A client that needs a rising epoch waits until a new leader has one,
+    /// because it would ignore an earlier response, and might not ask again for minutes.
+    async fn destination_and_epoch(&self, header: &Header) -> (Destination, i32) {
+        let (broker, clock) = (&self.broker, &self.broker.environment.clock);
+        let deadline = clock.now() + broker.limits.request_time_max;
+        loop {
+            // The time is read before the leader is confirmed, so that a deposed leader never gets a later epoch.
+            let start = clock.now();
+            // An epoch from a clock that is ahead would make the client ignore every other node.
+            let start_ms = clock.wall_ms().saturating_sub(broker.cluster.status().clock_off_ms);
+            let destination = self.destination().await;
+            let leader = destination.brokers.leader;
+            if let Some(leader) = leader.filter(|_| self.epoch_policy == EpochPolicy::Rising) {
+                let ready = broker.observe_leader(leader, destination.successor.is_some());
+                if start < ready && ready < deadline {
+                    clock.sleep_until(ready).await;
+                    continue;
+                }
+            }
+            let level = broker.cluster.catalog().cluster.level;
+            let epoch = self.epoch_policy.epoch(header.version, level, leader.map(|_| start_ms));
+            return (destination, epoch);
         }
     }
 
@@ -215,6 +234,11 @@ impl Connection {
                 .split_once('.')
                 .is_some_and(|(first, _)| catalog.applications.contains_key(first));
             if partitions == 0 || is_applications || !Topic::is_name(name) || catalog.source(name).is_some() {
+                continue;
+            }
+            // A tool that looks for an internal topic must not find an empty one.
+            if Topic::is_internal_name(name) {
+                refused.insert(name.clone(), Code::INVALID_TOPIC_EXCEPTION);
                 continue;
             }
             let create = TopicStep::Create {

@@ -14,6 +14,7 @@ mod fetch;
 mod fetch_session;
 pub(crate) mod group_routes;
 mod groups;
+mod leader_epoch;
 mod log_dirs;
 mod membership;
 mod metadata;
@@ -36,12 +37,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::metrics::Rarely;
-use environment::{BoxFuture, Environment, Stream, timeout};
+use environment::{BoxFuture, Environment, Instant, Stream, timeout};
 use kafka::messages::ByTopic;
 use machine::kafka::{Code, KafkaError, Listeners};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
 use self::coordinator::Coordinator;
+use self::leader_epoch::{LeaderAge, Leadership};
 use self::redirect::SuccessorBrokers;
 use self::topic_ids::TopicNames;
 use crate::authenticator::{Authenticator, TransportInfo};
@@ -76,6 +78,7 @@ pub(crate) struct Broker {
     batcher: Batcher,
     coordinator: Coordinator,
     successor: SuccessorBrokers,
+    leader_age: LeaderAge,
     /// Each kind of message has its own limit, so that one noisy client does not hide the others.
     rejection_log: Rarely,
     closure_log: Rarely,
@@ -103,13 +106,16 @@ impl Broker {
             batcher,
             coordinator: Coordinator::default(),
             successor: SuccessorBrokers::default(),
+            leader_age: LeaderAge::default(),
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
             closure_log: Rarely::every(REJECTION_LOG_INTERVAL),
             unsupported_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });
-        environment.spawn("kafka-packer", batcher::run(broker.clone(), waiting));
-        environment.spawn("kafka-coordinator", coordinator::run(broker.clone()));
-        environment.spawn("kafka-brokers", brokers::run(broker.clone()));
+        environment.spawn_essential("kafka-packer", batcher::run(broker.clone(), waiting));
+        let task = broker.clone();
+        environment.spawn_restarting("kafka-coordinator", move || coordinator::run(task.clone()));
+        let task = broker.clone();
+        environment.spawn_restarting("kafka-brokers", move || brokers::run(task.clone()));
         broker
     }
 
@@ -128,6 +134,16 @@ impl Broker {
 
     fn leader(&self) -> Option<NodeId> {
         brokers::leader_of(&self.cluster.catalog(), self.cluster.status().leader)
+    }
+
+    /// See [`LeaderAge::observe`].
+    fn observe_leader(&self, broker: i32, is_in_successor: bool) -> Instant {
+        let leadership = Leadership {
+            term: self.cluster.status().term,
+            broker,
+            is_in_successor,
+        };
+        self.leader_age.observe(leadership, self.environment.clock.now())
     }
 
     /// Returns whether another cluster has taken over this cluster's clients.

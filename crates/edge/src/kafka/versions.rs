@@ -6,6 +6,7 @@ use machine::Feature;
 use machine::kafka::Code;
 
 use super::connection::Connection;
+use super::leader_epoch::EpochPolicy;
 
 /// With version 2 of this feature (KIP-890), a producer adds partitions implicitly, and receives a new epoch after each
 /// transaction.
@@ -15,7 +16,8 @@ const TRANSACTION_VERSION: i16 = 2;
 impl Connection {
     /// Builds the response frame. For an unsupported request version, it uses version 0 so that the client can retry
     /// (KIP-511).
-    pub(super) fn api_versions(&self, mut header: Header) -> Vec<u8> {
+    pub(super) fn api_versions(&mut self, mut header: Header, request: &ApiVersions) -> Vec<u8> {
+        self.epoch_policy = EpochPolicy::of(header.version, request);
         let apis = APIS.iter().map(|api| ApiRange {
             key: api.key,
             min: api.min,
