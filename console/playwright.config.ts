@@ -5,6 +5,7 @@ export default defineConfig({
   testDir: "tests",
   fullyParallel: true,
   workers: 2,
+  retries: 0,
   forbidOnly: Boolean(process.env.CI),
   reporter: "list",
   // The limits only end a test that has failed, so they allow for a slow, busy machine.

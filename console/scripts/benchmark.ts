@@ -151,7 +151,10 @@ const names = process.argv.slice(2);
 const browser = await chromium.launch(launchOptions());
 try {
   for (const [, measure, nodes] of MEASUREMENTS.filter(([name]) => names.length === 0 || names.includes(name))) {
-    const [cluster, page] = [new Cluster(), await browser.newPage({ viewport: { width: 1280, height: 800 } })];
+    const [cluster, page] = [
+      new Cluster({ smallSegments: false }),
+      await browser.newPage({ viewport: { width: 1280, height: 800 } }),
+    ];
     try {
       await cluster.start(nodes);
       await measure(cluster, page);

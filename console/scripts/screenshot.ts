@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { chromium, expect } from "@playwright/test";
 import { launchOptions } from "../tests/support/browser";
 import { chooseUpgrade, perform, withDemo } from "../tests/support/demo";
-import { ROOT } from "../tests/support/process";
+import { ROOT } from "../../testing/harness/typescript/process";
 
 /** The traffic that the chart shows before and after the switch. */
 const BEFORE_MS = 38_000;

@@ -2,7 +2,7 @@ import { mkdirSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Locator, Page } from "@playwright/test";
 import { checkPage, expect, expectForbidden, HTML, open, test } from "./support";
-import { ROOT } from "./support/process";
+import { ROOT } from "../../testing/harness/typescript/process";
 
 const BIG = "9007199254740993";
 
@@ -114,7 +114,7 @@ async function perform(page: Page, label: string, submitLabel: string): Promise<
   return command;
 }
 
-test("ledger is upgraded from a package and receives commands", async ({ page, startCluster }) => {
+test("ledger is upgraded from a package and receives commands", { tag: "@smoke" }, async ({ page, startCluster }) => {
   const cluster = await startCluster();
   await cluster.cli("app", "install", "apps/ledger-1");
   await open(page, cluster, "/applications");
@@ -134,7 +134,7 @@ test("ledger is upgraded from a package and receives commands", async ({ page, s
     });
     truncateSync(join(packages, "large/a.wasm"), 9 << 20);
     await choose(page, packages);
-    const errors = { encoding: "UTF-16", large: "limit", syntax: "Line 4", unknown: "malformed", missing: "a.wasm" };
+    const errors = { encoding: "UTF-16", large: "limit", syntax: "Line 4", unknown: "line 4: ", missing: "a.wasm" };
     for (const [directory, error] of Object.entries(errors)) {
       await page.getByLabel("Package directory").selectOption({ label: `packages/${directory}` });
       await expect(page.getByRole("alert")).toContainText(error);

@@ -17,8 +17,6 @@ test("calls are listed, retried and cancelled", async ({ page, startCluster }, i
   mkdirSync(dirname(endpoints), { recursive: true });
   writeFileSync(endpoints, `[receiver]\nurl = "${url}"\napplications = ["caller"]\n`);
   const cluster = await startCluster(1, "--endpoints-file", endpoints);
-  const level = async (): Promise<number> => (await cluster.request<{ level: number }>("GET", "/v1/status")).level;
-  await expect.poll(level).toBeGreaterThanOrEqual(3);
   await cluster.cli("app", "install", "apps/caller-wat");
   const call = (key: string, path: string, then: string): Promise<unknown> =>
     cluster.request("POST", "/v1/apps/caller/commands/call", [key, { endpoint: "receiver", path, then }]);

@@ -5,7 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import type { Locator, Page } from "@playwright/test";
 import { checkPage, expect, expectForbidden, HTML, open, test } from "./support";
 import type { Cluster } from "./support/cluster";
-import { ROOT } from "./support/process";
+import { ROOT } from "../../testing/harness/typescript/process";
 
 /** An odd balance beyond 2^53, which a JavaScript number cannot hold. */
 const BALANCE = 9_007_199_354_740_993n;

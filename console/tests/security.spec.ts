@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { Locator, Page, Route } from "@playwright/test";
 import { checkPage, expect, HTML, open, test } from "./support";
 import { Cluster } from "./support/cluster";
-import { BINARY } from "./support/process";
+import { BINARY } from "../../testing/harness/typescript/process";
 
 const button = (scope: Page | Locator, name: string | RegExp) => scope.getByRole("button", { name, exact: true });
 const tab = (page: Page, name: string) => page.getByRole("navigation", { name: "Views" }).getByRole("link", { name });
@@ -14,7 +14,7 @@ async function signIn(page: Page, token: string): Promise<void> {
   await page.keyboard.press("Enter");
 }
 
-test("sign-in keeps the view and stores no token", async ({ page, startCluster }) => {
+test("sign-in keeps the view and stores no token", { tag: "@smoke" }, async ({ page, startCluster }) => {
   const cluster = await startCluster();
   const signInPage = page.getByRole("heading", { name: "Sign in to Seachange" });
 
@@ -216,6 +216,7 @@ test("every member's certificate is shown with warnings", async ({ page }) => {
       certificate("create-node", name, "--expires", expires);
       await cluster.addNode(name, "--ca", join("certs", "ca.crt"), "--certificate", join("certs", `${name}.crt`));
     }
+    await cluster.settled();
     await open(page, cluster, "/security/tls");
     await expect(rows(page, "Node certificates")).toHaveText([/^a(?!.*Expires soon)/, /^b.*Expires soon/]);
     await expect(page.getByText("The certificate of node b expires")).toBeVisible();

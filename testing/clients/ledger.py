@@ -11,24 +11,21 @@ import sys
 import urllib.request
 from pathlib import Path
 
+from harness import Cluster
+
 CLIENT = "seachange_client"
 
 
 def main(seachange, apps, place):
     shutil.rmtree(place, ignore_errors=True)
     place.mkdir(parents=True)
-    serve = [seachange, "serve", "--data", place / "data", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]
-    with open(place / "log", "w") as log:
-        node = subprocess.Popen(
-            [*serve, "--json", "--until-stdin-ends"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
-        )
-    with node:
-        address = json.loads(node.stdout.readline())["http"]
-        subprocess.run([seachange, "app", "install", apps / "ledger-1", "--at", address], check=True, capture_output=True)
+    with Cluster(seachange) as cluster:
+        cluster.start("a")
+        address = cluster.addresses("http")
+        cluster.run("app", "install", apps / "ledger-1")
         make_client(address, place)
         use_client(address)
         use_typed_client(seachange, address, place)
-        node.stdin.close()
 
 
 def make_client(address, place):

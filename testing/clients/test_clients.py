@@ -16,6 +16,7 @@ import unittest
 from pathlib import Path
 
 from faulty_proxy import FaultyProxy
+from harness import APPS, BINARY
 from secured_cluster import SecuredCluster
 
 HERE = Path(__file__).resolve().parent
@@ -51,11 +52,9 @@ export async function use(ledger: LedgerClient, single: TypedClient, move: Move)
 class Clients(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.directory = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cls.cluster = SecuredCluster(cls.directory)
-        cls.addClassCleanup(cls.cluster.stop)
-        cls.cluster.start()
-        cls.app = shutil.copytree(ROOT / "apps/ledger-1", cls.directory / "ledger")
+        cls.cluster = cls.enterClassContext(SecuredCluster())
+        cls.cluster.bootstrap()
+        cls.app = shutil.copytree(ROOT / "apps/ledger-1", cls.cluster.directory / "ledger")
         manifest = cls.app / "manifest.toml"
         manifest.write_text(manifest.read_text().replace("[[streams]]", INDEX))
         shutil.copy(HERE / "ledger-schemas.json", cls.app / "client-schemas.json")
@@ -64,8 +63,7 @@ class Clients(unittest.TestCase):
         cls.silent = cls.enterClassContext(socket.create_server(("127.0.0.1", 0)))
 
     def generate(self, language, extension):
-        project = self.directory / language
-        project.mkdir()
+        project = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for name, app, flags in [
             ("ledger", self.app, ["--library", project / "library"]),
             ("typed", HERE / "typed", ["--library", project / "library"]),
@@ -76,18 +74,15 @@ class Clients(unittest.TestCase):
         return project
 
     def execute(self, project, *command, **environment):
-        done = subprocess.run(
-            command, cwd=project, env=os.environ | environment, capture_output=True, text=True, timeout=300
-        )
-        self.assertEqual(done.returncode, 0, f"{command}\n{done.stdout}\n{done.stderr}")
+        subprocess.run(command, cwd=project, env=os.environ | environment, check=True)
 
     def run_suite(self, project, *command, **environment):
         self.cluster.restart_killed()
-        proxy = self.enterContext(FaultyProxy(self.cluster.addresses()[0], self.cluster.ca_file))
+        proxy = self.enterContext(FaultyProxy(self.cluster.nodes["a"]["http"], self.cluster.ca_file))
         threading.Thread(target=proxy.serve_forever, args=[0.05], daemon=True).start()
         self.addCleanup(proxy.shutdown)
         fixture = {
-            "processes": self.cluster.processes(),
+            "processes": {node["http"]: self.cluster.processes[name].pid for name, node in self.cluster.nodes.items()},
             "certificates": str(self.cluster.ca_file.parent),
             "token_file": str(self.cluster.token_file),
             "proxy": proxy.url,
@@ -95,21 +90,43 @@ class Clients(unittest.TestCase):
         }
         self.execute(project, *command, SEACHANGE_FIXTURE=json.dumps(fixture), **environment)
 
-    def test_python(self):
+    def python_project(self):
         project = self.generate("python", "py")
-        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        pip = [sys.executable, "-m", "pip", "install", "-q", "--disable-pip-version-check", "--root-user-action=ignore"]
         self.execute(project, *pip, "--no-index", "--no-build-isolation", "--target", ".", "./library")
+        return project
+
+    def test_python_types(self):
+        project = self.python_project()
         (project / "usage.py").write_text(PYTHON_USAGE)
         mypy = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent"]
         self.execute(project, *mypy, *project.glob("*.py"))
-        self.run_suite(project, sys.executable, HERE / "python/test_library.py", PYTHONPATH=str(project))
 
-    def test_typescript(self):
+    def test_python_library(self):
+        project = self.python_project()
+        shutil.copy(HERE / "python/test_library.py", project)
+        self.run_suite(project, sys.executable, "-m", "harness", "test_library", PYTHONPATH=str(HERE.parent))
+
+    def typescript_project(self):
         project = self.generate("typescript", "ts")
         (project / "package.json").write_text('{"private": true, "type": "module"}')
         self.execute(project, "npm", "install", "--offline", "--no-audit", "--no-fund", "./library")
+        return project
+
+    def test_typescript_types(self):
+        project = self.typescript_project()
         (project / "usage.ts").write_text(TYPESCRIPT_USAGE)
         options = ["--strict", "--noEmit", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext"]
         self.execute(project, NODE_TOOLS / "tsc", *options, *project.glob("*.ts"))
+
+    def test_typescript_library(self):
+        project = self.typescript_project()
         shutil.copy(HERE / "typescript/library.test.ts", project)
-        self.run_suite(project, NODE_TOOLS / "tsx", "library.test.ts")
+        flags = ["--test", "--test-reporter=spec", "--test-timeout=240000"]
+        self.run_suite(project, NODE_TOOLS / "tsx", *flags, "library.test.ts")
+
+
+class OpenApi(unittest.TestCase):
+    def test_generated_client_works(self):
+        project = Path(self.enterContext(tempfile.TemporaryDirectory())) / "ledger"
+        subprocess.run([sys.executable, HERE / "ledger.py", BINARY, APPS, project], check=True)

@@ -3,15 +3,16 @@
 import argparse
 import http.client
 import json
-import subprocess
 import sys
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from harness import Cluster, until
 
 REMOTE = "needs a remote reference"
 # The files of optional cases that test only behavior that collections implement.
@@ -52,12 +53,8 @@ class Node:
         return response.status, response.read().decode()
 
     def create(self, collection: str) -> None:
-        """Retries while the node elects itself and compiles the module."""
-        deadline = time.monotonic() + 120
-        while (response := self.send("PUT", collection))[0] != 200:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"cannot create the collection {collection}: {response}")
-            time.sleep(0.1)
+        """Waits while the node compiles the module."""
+        until(f"the collection {collection}", lambda: self.send("PUT", collection)[0] == 200)
 
 
 def schema_cases(node: Node, files: list[Path]) -> Iterator[tuple[str, str]]:
@@ -96,12 +93,14 @@ def patch_cases(node: Node, files: list[Path]) -> Iterator[tuple[str, str]]:
 
 
 def report(suite: str, cases: Iterator[tuple[str, str]]) -> bool:
+    start = time.monotonic()
     counts = Counter({"passed": 0, "failed": 0})
     for outcome, description in cases:
         counts[outcome] += 1
         if outcome == "failed":
             print(f"FAILED {description}")
-    print(f"{suite}: " + ", ".join(f"{count} {outcome}" for outcome, count in counts.items()))
+    summary = ", ".join(f"{count} {outcome}" for outcome, count in counts.items())
+    print(f"{suite}: {summary} ({time.monotonic() - start:.1f} s)")
     return counts["passed"] > 0 and counts["failed"] == 0
 
 
@@ -113,9 +112,13 @@ def run(node: Node, schema_suite: Path | None, patch_suite: Path | None) -> list
         results.append(report("JSON Schema 2020-12", schema_cases(node, sorted(draft.glob("*.json")))))
         optional = [draft / f"optional/{name}.json" for name in OPTIONAL]
         results.append(report("JSON Schema 2020-12, optional", schema_cases(node, optional)))
+    else:
+        print("SKIPPED JSON Schema: --schema-suite is not set")
     if patch_suite:
         node.create("patches")
         results.append(report("JSON Patch", patch_cases(node, sorted(patch_suite.glob("*tests.json")))))
+    else:
+        print("SKIPPED JSON Patch: --patch-suite is not set")
     return results
 
 
@@ -127,17 +130,10 @@ def main() -> int:
     arguments = parser.parse_args()
     if not arguments.schema_suite and not arguments.patch_suite:
         parser.error("specify at least one suite")
-    with tempfile.TemporaryDirectory() as data:
-        command = [arguments.binary.resolve(), "serve", "--json", "--until-stdin-ends", "--data", data]
-        command += ["--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]
-        pipe = subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as process:
-            assert process.stdout is not None
-            node = Node(json.loads(process.stdout.readline())["http"])
-            try:
-                return 0 if all(run(node, arguments.schema_suite, arguments.patch_suite)) else 1
-            finally:
-                process.kill()
+    with Cluster(str(arguments.binary.resolve())) as cluster:
+        cluster.start("a")
+        node = Node(cluster.addresses("http"))
+        return 0 if all(run(node, arguments.schema_suite, arguments.patch_suite)) else 1
 
 
 if __name__ == "__main__":

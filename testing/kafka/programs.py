@@ -23,8 +23,10 @@ if jars := os.environ.get("KAFKA_CLASSPATH"):
     PROGRAMS["java"] = ["java", "-XX:TieredStopAtLevel=1", "-cp", jars, HERE / "WithJava.java"]
 if importlib.util.find_spec("aiokafka"):
     PROGRAMS["aiokafka"] = [sys.executable, HERE / "with_aiokafka.py"]
+MISSING = [name for name in ("kcat", "kafkajs") if name not in PROGRAMS]
 if selected := os.environ.get("KAFKA_CLIENTS"):
     PROGRAMS = {name: PROGRAMS[name] for name in selected.split(",")}
+    MISSING = []
 
 
 def command(client: str, brokers: str, topic: str, *group: str) -> list:

@@ -1,8 +1,7 @@
 """Reads a topic with confluent-kafka, to check what other clients have written."""
 
-import time
-
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition  # type: ignore[import-not-found]
+from harness import until
 
 
 def read(brokers: str, topic: str, isolation: str = "read_committed") -> list[str]:
@@ -24,16 +23,17 @@ def read(brokers: str, topic: str, isolation: str = "read_committed") -> list[st
         assert unfinished, f"the topic {topic} does not exist"
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in unfinished])
         values: dict[int, list[str]] = {partition: [] for partition in sorted(unfinished)}
-        deadline = time.monotonic() + 60
-        while unfinished:
-            assert time.monotonic() < deadline, f"the partitions {unfinished} of {topic} were not read to their end"
-            if (record := consumer.poll(1)) is None:
-                continue
-            if not record.error():
-                values[record.partition()].append(record.value().decode())
-            else:
-                assert record.error().code() == KafkaError._PARTITION_EOF, record.error()
-                unfinished.discard(record.partition())
+
+        def is_complete() -> bool:
+            while unfinished and (record := consumer.poll(1)) is not None:
+                if not record.error():
+                    values[record.partition()].append(record.value().decode())
+                else:
+                    assert record.error().code() == KafkaError._PARTITION_EOF, record.error()
+                    unfinished.discard(record.partition())
+            return not unfinished
+
+        until(f"the end of every partition of {topic}", is_complete)
         return [value for partition in values.values() for value in partition]
     finally:
         consumer.close()

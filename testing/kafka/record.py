@@ -5,7 +5,7 @@ import subprocess
 import threading
 from contextlib import suppress
 
-from cluster import APPS, Cluster
+from harness import APPS, Cluster
 from programs import PROGRAMS, command
 
 

@@ -2,19 +2,21 @@
 
 import itertools
 import json
+import os
 import subprocess
 import threading
 import time
 import unittest
 from collections import defaultdict
 
-from cluster import APPS, BINARY_BEFORE, Cluster, until
+from harness import APPS, Cluster, until
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from programs import PROGRAMS, command
+from programs import MISSING, PROGRAMS, command
 
 # Seconds between two records of a client.
 PACE = 0.03
+BINARY_BEFORE = os.environ.get("SEACHANGE_BEFORE")
 
 
 class Traffic:
@@ -57,6 +59,12 @@ class Traffic:
             process.wait()
 
 
+def report_missing_clients(test: unittest.TestCase) -> None:
+    for client in MISSING:
+        with test.subTest(client):
+            test.skipTest(f"{client} is not installed")
+
+
 class Changes(unittest.TestCase):
     def setUp(self) -> None:
         self.cluster = self.enterContext(Cluster())
@@ -81,8 +89,15 @@ class Changes(unittest.TestCase):
         groups = admin.describe_consumer_groups(list(PROGRAMS)).items()
         return {name: [member.member_id for member in group.result().members] for name, group in groups}
 
+    def test_clients_survive_a_killed_leader(self) -> None:
+        report_missing_clients(self)
+        self.flows("the start")
+        self.cluster.stop(self.cluster.leader(), kill=True)
+        self.flows("a leader killed")
+
     def test_every_record_comes_once_and_in_order(self) -> None:
         cluster = self.cluster
+        report_missing_clients(self)
         self.flows("the start")
         members = self.members()
         self.flows("no change")

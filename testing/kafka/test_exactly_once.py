@@ -10,8 +10,8 @@ import sys
 import threading
 import unittest
 
-from cluster import Cluster, until
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from harness import Cluster, until
 from programs import HERE
 from reading import read
 
@@ -32,7 +32,7 @@ class Pipeline:
     def __init__(self, cluster, program):
         self.cluster, self.program = cluster, program
         self.config = {"bootstrap.servers": cluster.addresses(), "log_level": 0, "reconnect.backoff.max.ms": 200}
-        self.log = cluster.place / "processor.log"
+        self.log = cluster.directory / "processor.log"
         self.sent, self.exits = 0, 0
         self.seen = {"read_committed": [], "read_uncommitted": []}
         # The writer does not send this number or any later one.
@@ -78,7 +78,7 @@ class Pipeline:
 
     def spawn(self):
         with open(self.log, "a") as log:
-            self.process = subprocess.Popen(self.command, cwd=self.cluster.place, stdout=log, stderr=log)
+            self.process = subprocess.Popen(self.command, cwd=self.cluster.directory, stdout=log, stderr=log)
 
     def kill(self):
         self.process.kill()

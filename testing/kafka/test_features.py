@@ -4,7 +4,7 @@ import json
 import time
 import unittest
 
-from cluster import APPS, Cluster, until
+from harness import APPS, Cluster, until
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
@@ -134,10 +134,10 @@ class Features(unittest.TestCase):
         self.assertIn("delete Orders", self.cluster.run("audit"))
 
     def test_every_way_to_sign_in_has_the_same_grants(self) -> None:
-        cluster, certs = self.cluster, self.cluster.place / "certs"
+        cluster, certs = self.cluster, self.cluster.directory / "certs"
         cluster.run("cert", "create-client", "bob")
         cluster.run("access", "begin", "--data", "a", "--write", "admin")
-        cluster.credentials = ["--token-file", "admin"]
+        cluster.token_file = cluster.directory / "admin"
         cluster.run("access", "require")
         cluster.run("topic", "create", "other")
         token = cluster.run("token", "create", "bob", "--expires", "90d")
@@ -146,7 +146,7 @@ class Features(unittest.TestCase):
         def password(mechanism: str, secret: str) -> dict:
             return {"sasl.mechanism": mechanism, "sasl.username": "bob", "sasl.password": secret}
 
-        admin = AdminClient(self.config | password("PLAIN", (cluster.place / "admin").read_text().strip()))
+        admin = AdminClient(self.config | password("PLAIN", (cluster.directory / "admin").read_text().strip()))
         wanted = (("topic", "t", "write"), ("topic", "t", "read"), ("group", "G.", "read"))
         acls = [
             AclBinding(kind, name, "prefixed", "User:bob", "*", operation, "allow") for kind, name, operation in wanted
@@ -181,4 +181,4 @@ class Features(unittest.TestCase):
             until("a refusal", lambda: eve.poll(0) and "not taken" in str(errors))
         self.assertCountEqual(only(admin.delete_acls([bobs])), acls)
         self.assertIn("no: none of the roles", cluster.attempt("role", "check", "bob", "produce", "t").stderr)
-        self.assertNotIn(token[-64:], (cluster.place / "a.log").read_text())
+        self.assertNotIn(token[-64:], (cluster.directory / "a.log").read_text())

@@ -5,7 +5,7 @@ import unittest
 from collections import defaultdict
 
 import test_changes
-from cluster import APPS, Cluster, until
+from harness import APPS, Cluster, until
 from programs import PROGRAMS
 
 
@@ -13,6 +13,7 @@ class Migration(unittest.TestCase):
     flows = test_changes.Changes.flows
 
     def test_clients_follow_every_switch(self) -> None:
+        test_changes.report_missing_clients(self)
         blue, green = self.enterContext(Cluster()), self.enterContext(Cluster())
         # Both nodes have the broker id 1, so clients must notice that only its address has changed.
         for cluster in (blue, green):

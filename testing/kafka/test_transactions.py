@@ -3,9 +3,9 @@
 import json
 import unittest
 
-from cluster import APPS, Cluster, until
 from confluent_kafka import Consumer, IsolationLevel, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+from harness import APPS, Cluster, until
 from reading import read
 
 # Seconds that a call may take.

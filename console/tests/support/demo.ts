@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Page } from "@playwright/test";
-import { Server } from "./process";
+import { Server } from "../../../testing/harness/typescript/process";
 
 export interface Demo {
   consoleUrl: string;

@@ -56,9 +56,9 @@ function median(rounds: number[][], load: number): number {
   return Math.round(rounds.map((rates) => rates[load] ?? 0).sort((one, other) => one - other)[rounds.length >> 1] ?? 0);
 }
 
-const cluster = new Cluster();
+const cluster = new Cluster({ smallSegments: false });
 try {
-  for (let node = 0; node < NODES; node++) await cluster.addNode();
+  await cluster.start(NODES);
   cluster.run("app", "install", join(ROOT, "apps/ledger-1"));
   await send(
     cluster,

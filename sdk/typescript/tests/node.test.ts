@@ -45,7 +45,7 @@ function query(name: string, payload: unknown): unknown {
 }
 
 before(async () => {
-  await cluster.addNode();
+  await cluster.start(1);
   cluster.run("app", "install", writePackage({}));
 });
 after(() => cluster.stop());

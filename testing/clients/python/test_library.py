@@ -282,5 +282,6 @@ class Failover(Case):
         self.assertEqual((self.transferred(), consumer.position()), (count, start + count))
 
 
-if __name__ == "__main__":
-    unittest.main(defaultTest=["Operations", "Credentials", "Faults", "Failover"])
+def load_tests(loader, *_):
+    """Orders the classes so that the leader is killed last."""
+    return unittest.TestSuite(map(loader.loadTestsFromTestCase, [Operations, Credentials, Faults, Failover]))

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 
 export const ROOT = join(import.meta.dirname, "../../..");
-export const BINARY = process.env.SEACHANGE_BINARY ?? join(ROOT, "target/debug/seachange");
+export const BINARY = process.env.SEACHANGE_BINARY ?? process.env.SEACHANGE ?? join(ROOT, "target/debug/seachange");
 
 /** Returns the environment without the developer's own settings and saved contexts. */
 export function environment(home: string): NodeJS.ProcessEnv {
