@@ -1,5 +1,6 @@
 //! Checks the Python and TypeScript clients, and a client that is generated from the OpenAPI description.
 
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
@@ -19,40 +20,73 @@ const NODE_TOOLS: &str = "console/node_modules/.bin";
 /// Runs all checks. With `--build`, it only compiles the TypeScript library into its committed `dist` directory.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     match arguments {
-        [] => {}
+        [] => lint(root).and_then(|()| suite(root)),
         [flag] if flag == "--build" => {
             install_node_tools(root)?;
-            return compile_typescript(root, &root.join(TYPESCRIPT).join("dist"));
+            compile_typescript(root, &root.join(TYPESCRIPT).join("dist"))
         }
         _ => anyhow::bail!("usage: cargo xtask clients [--build]"),
     }
-    test_openapi_client(root)?;
-    let mypy = match install_node_tools(root).and_then(|()| python::install_tools(root)) {
-        Ok(packages) => packages,
-        Err(reason) => return skip("client libraries", format!("cannot install the tools: {reason:#}")),
+}
+
+/// Lints the TypeScript library and its tests, and compares the committed build with a fresh one.
+pub fn lint(root: &Path) -> anyhow::Result<()> {
+    with_node_tools(root, "lints of the client libraries", || check_typescript(root))
+}
+
+/// Tests both libraries against a secured cluster, including a failover.
+pub fn smoke(root: &Path) -> anyhow::Result<()> {
+    test(root, &["-k", "library"])
+}
+
+/// Runs the smoke tests, checks the types of generated clients, and tests the client of an OpenAPI generator.
+pub fn suite(root: &Path) -> anyhow::Result<()> {
+    test(root, &[])
+}
+
+fn test(root: &Path, flags: &[&str]) -> anyhow::Result<()> {
+    let work_dir = root.join(WORK_DIR);
+    let packages = work_dir.join("python");
+    let installed = pip_install(&root.join(REQUIREMENTS), &work_dir, &packages);
+    let mypy = match installed.and_then(|()| python::install_tools(root)) {
+        Ok(mypy) => mypy,
+        Err(reason) => return skip("client libraries", format!("pip cannot install the tools: {reason:#}")),
     };
-    let packages = std::env::join_paths([mypy, root.join(WORK_DIR).join("python")])?;
-    let mut tests = Command::new("python3");
-    tests.current_dir(root.join("testing/clients"));
-    tests.env("SEACHANGE", root.join("target/debug/seachange"));
-    tests.env("PYTHONPATH", packages).env("PYTHONDONTWRITEBYTECODE", "1");
-    tests.env("MYPY_CACHE_DIR", root.join(python::WORK_DIR).join("cache"));
-    tests.args(["-m", "unittest", "test_clients"]);
-    // The tests mostly wait, so the linters run meanwhile.
-    let mut tests = tests.spawn().context("cannot run python3")?;
-    let linted = check_typescript(root);
-    let status = tests.wait()?;
-    ensure!(status.success(), "the tests of the clients failed ({status})");
-    linted
+    with_node_tools(root, "client libraries", || {
+        let mut tests = python::interpreter(root, "testing/clients", &[mypy, packages])?;
+        tests.env("MYPY_CACHE_DIR", work_dir.join("mypy-cache"));
+        run_checked(tests.args(["-m", "harness"]).args(flags), "the tests of the clients")
+    })
+}
+
+/// Runs a check that needs the console's packages. Reports a skip if they cannot be installed.
+pub fn with_node_tools(root: &Path, name: &str, check: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    match install_node_tools(root) {
+        Ok(()) => check(),
+        Err(reason) => skip(name, format!("npm cannot install the tools: {reason:#}")),
+    }
 }
 
 pub fn install_node_tools(root: &Path) -> anyhow::Result<()> {
-    if root.join(NODE_TOOLS).exists() {
-        return Ok(());
-    }
+    let console = root.join("console");
     let mut npm = Command::new("npm");
     npm.args(["ci", "--loglevel=error", "--no-audit", "--no-fund", "--ignore-scripts"]);
-    run_checked(npm.current_dir(root.join("console")), "npm ci")
+    install_once(
+        &console.join("package-lock.json"),
+        &console.join("node_modules/.installed"),
+        npm.current_dir(&console),
+    )
+}
+
+/// Runs `installer` unless `record` is a copy of the package list. Concurrent steps wait for each other.
+fn install_once(list: &Path, record: &Path, installer: &mut Command) -> anyhow::Result<()> {
+    let lock = File::open(list).with_context(|| format!("cannot open {}", list.display()))?;
+    lock.lock()?;
+    if std::fs::read(list)? != std::fs::read(record).unwrap_or_default() {
+        run_checked(installer, &format!("installing {}", list.display()))?;
+        std::fs::copy(list, record)?;
+    }
+    Ok(())
 }
 
 pub fn node_tool(root: &Path, name: &str) -> Command {
@@ -70,7 +104,6 @@ fn compile_typescript(root: &Path, output: &Path) -> anyhow::Result<()> {
     run_checked(tsc.args(["--project", TYPESCRIPT, "--outDir"]).arg(output), "tsc")
 }
 
-/// Lints the library and its tests, and compares the committed build with a fresh one.
 fn check_typescript(root: &Path) -> anyhow::Result<()> {
     let fresh = root.join(WORK_DIR).join("dist");
     compile_typescript(root, &fresh)?;
@@ -84,7 +117,11 @@ fn check_typescript(root: &Path) -> anyhow::Result<()> {
         contents(&fresh)? == contents(&root.join(TYPESCRIPT).join("dist"))?,
         "{TYPESCRIPT}/dist does not match its sources: run `cargo xtask clients --build`"
     );
-    let sources = [format!("{TYPESCRIPT}/src"), "testing/clients/typescript".to_owned()];
+    let sources = [
+        format!("{TYPESCRIPT}/src"),
+        "testing/clients/typescript".to_owned(),
+        "testing/clients/releases".to_owned(),
+    ];
     let mut eslint = node_tool(root, "eslint");
     eslint.args([
         "--max-warnings",
@@ -96,49 +133,12 @@ fn check_typescript(root: &Path) -> anyhow::Result<()> {
     run_checked(node_tool(root, "prettier").arg("--check").args(&sources), "Prettier")
 }
 
-/// Generates a client, and uses it to send commands and read a stream. Reports a skip if the generator cannot be
-/// installed.
-fn test_openapi_client(root: &Path) -> anyhow::Result<()> {
-    let work_dir = root.join(WORK_DIR);
-    let python = work_dir.join("python");
-    if let Err(reason) = pip_install(&root.join(REQUIREMENTS), &work_dir, &python) {
-        return skip(
-            "clients",
-            format!("pip cannot install openapi-python-client: {reason:#}"),
-        );
-    }
-    let status = Command::new("python3")
-        .arg(root.join("testing/clients/ledger.py"))
-        .arg(root.join("target/debug/seachange"))
-        .arg(root.join("apps"))
-        .arg(work_dir.join("ledger"))
-        .env("PYTHONPATH", &python)
-        .status()
-        .context("cannot run python3")?;
-    ensure!(
-        status.success(),
-        "the client generated by openapi-python-client failed ({status})"
-    );
-    println!("clients: the client generated by openapi-python-client sent commands and read a stream");
-    Ok(())
-}
-
 /// Installs the packages from a requirements file into the directory `python`, unless they are already installed.
 pub fn pip_install(requirements: &Path, work_dir: &Path, python: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(work_dir)?;
-    let installed = work_dir.join("requirements.txt");
-    if std::fs::read(requirements)? == std::fs::read(&installed).unwrap_or_default() {
-        return Ok(());
-    }
-    let status = Command::new("python3")
-        .args(["-m", "pip", "install", "--quiet", "--quiet", "--upgrade"])
-        .args(["--root-user-action", "ignore", "--target"])
-        .arg(python)
-        .arg("--requirement")
-        .arg(requirements)
-        .status()
-        .context("cannot run python3")?;
-    ensure!(status.success(), "python3 -m pip failed with {status}");
-    std::fs::copy(requirements, &installed)?;
-    Ok(())
+    let mut pip = Command::new("python3");
+    pip.args(["-m", "pip", "install", "--quiet", "--quiet", "--upgrade"]);
+    pip.args(["--root-user-action", "ignore", "--target"]).arg(python);
+    pip.arg("--requirement").arg(requirements);
+    install_once(requirements, &work_dir.join("requirements.txt"), &mut pip)
 }

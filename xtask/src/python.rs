@@ -13,14 +13,13 @@ pub const WORK_DIR: &str = "target/python-checks";
 const REQUIREMENTS: &str = "testing/python-checks.txt";
 
 /// The files of release 0.2.0, which predate these checks. Do not add to this list.
-const EXEMPT: [&str; 11] = [
+const EXEMPT: [&str; 10] = [
     "apps/transform/compare.py",
     "crates/seachange/templates/client/common.py",
     "docs/examples/client.py",
     "testing/clients/ledger.py",
     "testing/kafka/clients/with_confluent.py",
     "testing/kafka/clients/with_kafka_python.py",
-    "testing/kafka/cluster.py",
     "testing/kafka/programs.py",
     "testing/kafka/record.py",
     "testing/kafka/test_changes.py",
@@ -41,7 +40,9 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     run_checked(ruff.args(&files), "Ruff")?;
     for sources in sources_by_directory(&files).values() {
         let mut mypy = Command::new("python3");
-        mypy.current_dir(root).env("PYTHONPATH", &packages);
+        mypy.current_dir(root)
+            .env("PYTHONPATH", &packages)
+            .env("MYPYPATH", "testing");
         mypy.args(["-m", "mypy", "--strict", "--follow-imports=silent", "--cache-dir"]);
         run_checked(mypy.arg(work_dir.join("cache")).args(sources), "mypy")?;
     }
@@ -54,6 +55,18 @@ pub fn install_tools(root: &Path) -> anyhow::Result<PathBuf> {
     let packages = work_dir.join("python");
     pip_install(&root.join(REQUIREMENTS), &work_dir, &packages)?;
     Ok(packages)
+}
+
+/// Returns the command that runs Python in `directory`, with the package `testing/harness` and those in `packages`.
+pub fn interpreter(root: &Path, directory: &str, packages: &[PathBuf]) -> anyhow::Result<Command> {
+    let binary = std::env::var_os("SEACHANGE").unwrap_or_else(|| "target/debug/seachange".into());
+    let path = std::env::join_paths(packages.iter().chain([&root.join("testing")]))?;
+    let mut python = Command::new("python3");
+    python
+        .current_dir(root.join(directory))
+        .env("SEACHANGE", root.join(binary));
+    python.env("PYTHONPATH", path).env("PYTHONDONTWRITEBYTECODE", "1");
+    Ok(python)
 }
 
 fn checked(files: &[String]) -> Vec<&str> {

@@ -6,21 +6,21 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 
-use crate::clients::{install_node_tools, node_tool};
+use crate::clients::{install_node_tools, node_tool, with_node_tools};
 use crate::peers::run_checked;
-use crate::prerequisites::skip;
 use crate::repository;
 
 const SDK: &str = "sdk/typescript";
 const LEDGER: &str = "sdk/typescript/examples/ledger";
 const TEMPLATE: &str = "crates/seachange/templates/typescript/src";
+const HARNESS: &str = "testing/harness/typescript";
 
 /// Runs all checks, rebuilds the committed modules, or runs the benchmark.
 pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     match arguments {
-        [] => check(root),
+        [] => lint(root).and_then(|()| suite(root)),
         [flag] if flag == "--build" => {
             runtime::build(root)?;
             install_node_tools(root)?;
@@ -37,21 +37,33 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     }
 }
 
-fn check(root: &Path) -> anyhow::Result<()> {
+/// Runs the type checker and the linters, and checks that the committed modules match their sources.
+pub fn lint(root: &Path) -> anyhow::Result<()> {
     runtime::check(root)?;
-    if let Err(reason) = install_node_tools(root) {
-        return skip("typescript", format!("cannot install the tools: {reason:#}"));
-    }
-    let mut tests = tsx(root, SDK);
-    let files = repository::files(&root.join(SDK))?.into_iter();
-    tests.args(["--test", "--test-reporter=spec"]);
-    tests.args(files.filter(|file| file.ends_with(".test.ts")));
-    // The node under test compiles on one core, so the linters run meanwhile.
-    let mut tests = tests.spawn().context("cannot run tsx")?;
-    let linted = lint(root).and_then(|()| check_ledger(root));
-    let status = tests.wait()?;
-    ensure!(status.success(), "the tests of the TypeScript SDK failed ({status})");
-    linted
+    with_node_tools(root, "lints of the TypeScript SDK", || {
+        lint_sources(root).and_then(|()| check_ledger(root))
+    })
+}
+
+/// Runs the tests that build modules and run them in memory. It omits those for which a node compiles a module.
+pub fn smoke(root: &Path) -> anyhow::Result<()> {
+    test(root, |file| file != "tests/node.test.ts")
+}
+
+/// Runs all tests.
+pub fn suite(root: &Path) -> anyhow::Result<()> {
+    test(root, |_| true)
+}
+
+fn test(root: &Path, is_selected: fn(&str) -> bool) -> anyhow::Result<()> {
+    with_node_tools(root, "typescript", || {
+        let mut tests = tsx(root, SDK);
+        let files = repository::files(&root.join(SDK))?.into_iter();
+        // In Node.js 20, the timeout covers a whole file.
+        tests.args(["--test", "--test-reporter=spec", "--test-timeout=600000"]);
+        tests.args(files.filter(|file| file.ends_with(".test.ts") && is_selected(file)));
+        run_checked(&mut tests, "the tests of the TypeScript SDK")
+    })
 }
 
 /// Returns a command that runs TypeScript in a directory. The SDK finds esbuild among the console's packages.
@@ -62,15 +74,15 @@ fn tsx(root: &Path, directory: &str) -> Command {
     tsx
 }
 
-fn lint(root: &Path) -> anyhow::Result<()> {
+fn lint_sources(root: &Path) -> anyhow::Result<()> {
     run_checked(node_tool(root, "tsc").args(["--project", SDK]), "tsc")?;
     let sources = ["src", "tests", "examples/ledger/src"].map(|directory| format!("{SDK}/{directory}"));
     let mut eslint = node_tool(root, "eslint");
     eslint.args(["--max-warnings", "0", "--config", &format!("{SDK}/eslint.config.js")]);
-    run_checked(eslint.args(&sources).arg(TEMPLATE), "ESLint")?;
+    run_checked(eslint.args(&sources).args([TEMPLATE, HARNESS]), "ESLint")?;
     let mut prettier = node_tool(root, "prettier");
     prettier.args(["--check", "--config", &format!("{SDK}/.prettierrc.json")]);
-    run_checked(prettier.args(&sources).arg(TEMPLATE), "Prettier")
+    run_checked(prettier.args(&sources).args([TEMPLATE, HARNESS]), "Prettier")
 }
 
 fn build_ledger(root: &Path, output: &Path) -> anyhow::Result<()> {
