@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use client::wire::{
-    AnyChange, AppManifest, ChangePlan, CodeSource, IndexSpec, MigrationRequest, ModuleStored, MoveDeclaration,
+    AnyChange, AppManifest, ChangePlan, CodeSource, IndexSpec, MigrationPlan, ModuleStored, MoveDeclaration,
     RehearsalRequest, Stage, TakeoverRequest,
 };
 use client::{Admin, Client, Error, Options};
@@ -224,13 +224,8 @@ impl Operator {
     /// Never fails. The result of each request is only logged.
     pub async fn follow(&self, other: &Operator) -> anyhow::Result<()> {
         for application in APPLICATIONS {
-            let request = MigrationRequest {
-                from: other.addresses.clone(),
-                application: application.to_owned(),
-                follow: true,
-                ..MigrationRequest::default()
-            };
-            let planned = self.admin.here().plan_migration(&request).await;
+            let request = MigrationPlan::new(other.addresses.clone(), application).following();
+            let planned = self.admin.here().start_migration(&request).await;
             tracing::info!("follow {application}: {planned:?}");
         }
         Ok(())

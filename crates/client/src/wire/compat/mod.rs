@@ -5,12 +5,14 @@
 
 mod change;
 mod manifest;
+mod migration;
 mod plan;
 mod renamed;
 mod status;
 
 pub use change::*;
 pub use manifest::*;
+pub use migration::*;
 pub use plan::*;
 pub use renamed::*;
 pub use status::*;

@@ -38,7 +38,3 @@ pub use takeover::{
 };
 pub use takeover_dry_run::{TakeoverDryRun, TakeoverFinding, TakeoverFindingStatus};
 pub use topics::{BrokerList, BrokerRecord, TOPICS_APPLICATION, TopicMigrationRequest};
-
-#[path = "../../compat/migration/mod.rs"]
-mod released;
-pub use released::*;
