@@ -53,7 +53,7 @@ usage: cargo xtask TASK
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
   kafka         test real Kafka clients against target/debug/seachange, or against the binary in SEACHANGE
-                (frameworks: test Quix Streams, Faust, aiokafka and Java instead)
+                (smoke: only a subset; releases: older clients; frameworks: test Quix Streams, Faust, aiokafka and Java instead)
   kubernetes    test the Helm chart and the Compose file against target/debug/seachange, or against the binary in SEACHANGE
   python        lint the Python files with Ruff, and check their types with mypy
   examples      run the commands of the README and the tutorials (or of the named pages) against target/debug/seachange

@@ -19,6 +19,7 @@ use store::state::{Backend, Error as BackendError, Write};
 use store::streams;
 
 use crate::limits::INSTALL_BATCH_BYTES;
+use crate::members::recovery::OpenBackend;
 use crate::raft::lone_voter_record;
 use crate::storage::checkpoint::{MembersRow, node_rows};
 use crate::storage::error::StorageError;
@@ -116,7 +117,7 @@ pub async fn restore(
 
 fn restore_boxed<'a>(
     environment: &'a Environment,
-    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    backend: OpenBackend<'a>,
     from: &'a Path,
     data: &'a Path,
     options: RestoreOptions<'a>,

@@ -101,7 +101,7 @@ struct DataDirectory {
 /// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
 pub const SKIPPED_TERMS: u64 = 1000;
 
-type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
+pub(crate) type OpenBackend<'b> = &'b (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync);
 
 impl DataDirectory {
     fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, RecoveryError> {
@@ -191,7 +191,7 @@ pub async fn collect(
 
 fn collect_boxed<'a>(
     environment: &'a Environment,
-    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    backend: OpenBackend<'a>,
     data: &'a Path,
 ) -> BoxFuture<'a, Result<Survivor, RecoveryError>> {
     Box::pin(async move {
@@ -238,7 +238,7 @@ pub async fn recover(
 
 fn recover_boxed<'a>(
     environment: &'a Environment,
-    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    backend: OpenBackend<'a>,
     data: &'a Path,
     planned: PlannedLog,
     how: Recover,

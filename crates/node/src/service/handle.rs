@@ -18,7 +18,7 @@ use machine::{
     ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Disks, Entry, EventPage, FaultTolerance,
     Feature, Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId, Offset, Overview, PackedRequests, Pending,
     PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request, RequestWithCaller,
-    Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply,
+    Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply,
     TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
 };
 use store::log::Log;

@@ -61,7 +61,7 @@ async fn port_in_use_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_in_use_is_rejected() {
     let cluster = with_files().await;
-    let provided = failed_start(&cluster.nodes()[0].data(), &[]);
+    let provided = failed_start(cluster.nodes()[0].data(), &[]);
     assert_eq!(provided.code, 1, "{provided:?}");
     let in_use = node::StartError::InUse(cluster.nodes()[0].data());
     assert_mentions(&provided.err, &[&in_use.to_string()]);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use environment::Environment;
 use seachange::cli::connection::metrics_of;
@@ -12,9 +11,6 @@ use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, run};
 use crate::wait::wait_until;
-
-/// A generous timeout for a busy machine. Tests normally finish much sooner.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The type and help text of every metric family, by name.
 type Families = BTreeMap<String, (String, String)>;

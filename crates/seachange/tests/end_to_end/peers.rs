@@ -8,7 +8,7 @@ use seachange::demo::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
-use crate::binary::{CommandLine, log_line, program, start_cluster};
+use crate::binary::{log_line, program, start_cluster};
 use crate::served::failed_start;
 use crate::signed::{AuthenticatedCli, Certificates};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::wire::{Code, CollectionList, IndexSpec, AppManifest};
+use client::wire::{AppManifest, Code, CollectionList, IndexSpec};
 use client::{Admin, Error, Options};
 use environment::{Instant, timeout};
 use machine::{Body, Catalog, ChangeId, ControlMigration, MigrationTable, PlanMigration};

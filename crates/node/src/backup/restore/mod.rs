@@ -22,6 +22,7 @@ pub use verify::{Verified, verify};
 use self::later_entries::LaterEntries;
 use super::{Bucket, Error, pause};
 use crate::lifecycle::restore::{self as refounding, RESTORE_STAGING, RestoreError, RestoreOptions, Restored};
+use crate::members::recovery::OpenBackend;
 
 /// A request to create a data directory from a continuous backup.
 pub struct Request<'a> {
@@ -68,7 +69,7 @@ pub async fn restore(
 
 fn restore_boxed<'a>(
     bucket: &'a Bucket,
-    backend: &'a (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync),
+    backend: OpenBackend<'a>,
     request: Request<'a>,
 ) -> BoxFuture<'a, Result<Outcome, Error>> {
     Box::pin(async move {

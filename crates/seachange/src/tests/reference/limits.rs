@@ -39,7 +39,10 @@ fn limits_page_matches_constants() {
         ),
         ("key", size(limits::KEY_BYTES_MAX)),
         ("document", size(limits::DOCUMENT_BYTES_MAX)),
-        ("[blob](../guides/blobs.md)", size(client::wire::limits::BLOB_BYTES_MAX)),
+        (
+            "[blob](../guides/tables.md#blobs)",
+            size(client::wire::limits::BLOB_BYTES_MAX),
+        ),
         ("event, key and value together", size(limits::EVENT_BYTES_MAX)),
         ("all writes and events of one command", size(limits::EFFECTS_BYTES_MAX)),
         (

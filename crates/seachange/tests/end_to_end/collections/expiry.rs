@@ -1,6 +1,5 @@
 //! Changes of expiry rules, and the upgrade of collections that 0.2.0 created.
 
-
 use machine::Digest;
 
 use super::*;

@@ -113,7 +113,9 @@ mod tests {
             HealthCode::CaExpiring,
             HealthCode::TokenExpiring,
         ] {
-            let report = report(|it| it.members[0].status.as_mut().unwrap().notices = vec![NodeProblem::new(code, "soon".into())]);
+            let report = report(|it| {
+                it.members[0].status.as_mut().unwrap().notices = vec![NodeProblem::new(code, "soon".into())]
+            });
             assert!(!report.ok && !blocks_restart(&report.findings[0]), "{code:?}");
         }
     }

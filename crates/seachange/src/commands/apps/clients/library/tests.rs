@@ -1,12 +1,12 @@
 use std::collections::BTreeSet;
 
-use client::wire::Manifest;
+use client::wire::AppManifest;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::commands::apps::clients::schemas::Schemas;
 
-fn manifest() -> Manifest {
+fn manifest() -> AppManifest {
     let names = |names: &[&str]| names.iter().map(|name| json!({"name": name})).collect::<Vec<_>>();
     let manifest = json!({
         "application": "jobs",
