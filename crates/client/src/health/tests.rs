@@ -356,6 +356,8 @@ fn guide_lists_every_code_with_its_severity() {
         assert_eq!(json!(HealthFinding::new(code, "").severity), cells[2], "{code:?}");
         codes.push(code as usize);
     }
-    // The table has the order of the enum, whose last variant is `Unrecognised`.
-    assert_eq!(codes, (0..Unrecognised as usize).collect::<Vec<_>>());
+    // `Unrecognised` keeps its released number, so newer codes follow it.
+    codes.push(Unrecognised as usize);
+    codes.sort_unstable();
+    assert_eq!(codes, (0..=TaskFailing as usize).collect::<Vec<_>>());
 }

@@ -536,11 +536,11 @@ async fn connection_limit_spares_health_checks() {
     }
     let (head, _) = gateway.call("GET /healthz", "").await;
     assert_eq!((head.status(), head.values("connection")), (200, vec!["close"]));
-    let mut waiting = gateway.send("GET /", "").await;
+    let mut waiting = gateway.send("GET /other", "").await;
     let is_waiting = async || gateway.has_metric("seachange_connections_waiting 1").await;
     gateway.wait_until(is_waiting).await;
     open.pop();
-    assert_eq!(waiting.response().await.0.status(), 307);
+    assert_eq!(waiting.response().await.0.status(), 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
