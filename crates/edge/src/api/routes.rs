@@ -231,8 +231,9 @@ routes! {
     Local    Operator Control  POST   "/v1/takeovers/{takeover}/force" => takeovers::force, To(Administer);
     Local    Operator Control  POST   "/v1/takeovers/{takeover}/revert" => lineage::revert, To(Administer);
     Local    Bulk     Control  POST   "/v1/takeovers/{takeover}/revert/dry-run" => revert_dry_run::at_successor, To(Administer);
-    Local    Operator Control  GET    "/v1/tls" => tls::show, To(See);
-    Local    Operator Control  POST   "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
+    // Released clients look up the planned change under `/v1/changes`, so both must reach the same cluster.
+    Metadata Operator Control  GET    "/v1/tls" => tls::show, To(See);
+    Serving  Operator Control  POST   "/v1/tls" => tls::plan, Audited(&To(Administer), Operation::ChangeTls);
     Local    Operator Control  GET    "/v1/tls/members" => member_security::certificates, To(See);
     Local    Operator Control  GET    "/v1/tls/revocations" => revoked_certificates::list, To(Administer);
     Both     Operator Control  POST   "/v1/tls/revocations" => revoked_certificates::revoke, To(Administer);
@@ -372,7 +373,7 @@ mod tests {
             ("/v1/added-later", Scope::Serving),
             ("/v1/apps/ledger/added-later", Scope::Serving),
             ("/v1/members/b/added-later", Scope::Local),
-            ("/v1/tls/added-later", Scope::Local),
+            ("/v1/tls/added-later", Scope::Serving),
             ("/v1/verify?x", Scope::Local),
             ("/v1", Scope::Local),
             ("/other", Scope::Local),

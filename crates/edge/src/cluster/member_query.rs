@@ -29,5 +29,7 @@ pub(crate) async fn query_member<T: DeserializeOwned>(
     // Another node may have the member's address now. It rejects this header if it belongs to another cluster.
     let cluster = (CLUSTER_HEADER.to_string(), catalog.cluster.id.name());
     request.headers.push(cluster);
+    // The member must describe itself, even after a cutover.
+    let request = request.header(client::wire::HERE_HEADER, "1");
     http.send_once(&request).await.ok()?.json().ok()
 }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use client::wire::TlsRequest;
+use client::{Admin, Options};
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
@@ -240,4 +242,20 @@ async fn revocation_reaches_a_released_cluster() {
     both.check_token(&both.ada(GREEN), &third);
     both.check_warning(&both.ada(BLUE), &["token", "revoke", &fourth], GREEN);
     assert_eq!(both.ada(BLUE).json(&["tls", "allow-plaintext"])["unchanged"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_client_finds_its_tls_change() {
+    let both = Migration::start([program(); 2]).await;
+    both.switch();
+    let environment = both.certificates.environment(Some("ada"));
+    let admin = Admin::new(environment, Options::new([both.address(BLUE)])).unwrap();
+    let request = TlsRequest {
+        trust: Some(std::fs::read_to_string(Certificates::new().path("ca.crt")).unwrap()),
+        ..TlsRequest::default()
+    };
+    let id = admin.plan_tls(&request).await.unwrap().change;
+    let changes = admin.all_changes().await.unwrap().changes;
+    assert!(changes.iter().any(|change| change.id == id), "{changes:?}");
+    assert_eq!(admin.tls().await.unwrap().certificate.unwrap().name, "green");
 }
