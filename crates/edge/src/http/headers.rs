@@ -44,17 +44,22 @@ pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> R
 /// Rejects a body whose transfer coding the server does not remove (RFC 9112, section 6.1). It must run before a request can be
 /// forwarded, which drops the header.
 pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Response {
-    let lists = request.headers().get_all(header::TRANSFER_ENCODING).iter();
-    let codings = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
-    // `identity` leaves the body unchanged.
-    let is_decoded =
-        |coding: &[u8]| coding.eq_ignore_ascii_case(b"chunked") || coding.eq_ignore_ascii_case(b"identity");
-    if codings.map(<[u8]>::trim_ascii).all(is_decoded) {
+    let mut lists = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+    if lists.all(|list| is_decoded(list.as_bytes())) {
         return next.run(request).await;
     }
     let detail = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
          gzip";
     ApiError::malformed(detail).into_response()
+}
+
+/// Returns whether hyper removes every transfer coding in `list`. It decodes `chunked` once, and `identity` leaves the
+/// body unchanged.
+fn is_decoded(list: &[u8]) -> bool {
+    let codings = list.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+    let mut codings = codings.filter(|coding| !coding.eq_ignore_ascii_case(b"identity"));
+    let first = codings.next();
+    first.is_none_or(|coding| coding.eq_ignore_ascii_case(b"chunked")) && codings.next().is_none()
 }
 
 fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
@@ -146,4 +151,19 @@ pub(crate) fn with_connection_close(mut response: Response) -> Response {
         .headers_mut()
         .insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_chunked_coding_is_rejected() {
+        for list in ["chunked", "identity", "Identity , Chunked"] {
+            assert!(is_decoded(list.as_bytes()), "{list}");
+        }
+        for list in ["chunked, chunked", "chunked, identity, chunked", "gzip, chunked"] {
+            assert!(!is_decoded(list.as_bytes()), "{list}");
+        }
+    }
 }
