@@ -74,6 +74,12 @@ impl Batch {
         self.header.count as u32
     }
 
+    /// Returns the size of the batch as it is stored, including its header.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Returns the size of the records after decompression.
     #[must_use]
     pub fn decompressed_bytes(&self) -> usize {

@@ -208,17 +208,11 @@ fn check(
     now: TimeMs,
     budget: Budget<'_>,
 ) -> Result<Checked, KafkaError> {
-    if let Some(limit) = topic
-        .number(Config::BATCH_BYTES)
-        .filter(|limit| bytes.len() as u64 > *limit)
-    {
-        let reason = format!(
-            "the batch has {} bytes, and the topic's max.message.bytes is {limit}",
-            bytes.len()
-        );
-        return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
-    }
+    check_size(topic, "batch", bytes.len())?;
     let batch = Batch::take_within(&mut bytes, budget)?;
+    if !needs_records {
+        check_size(topic, "recompressed batch", batch.stored_bytes())?;
+    }
     if !bytes.is_empty() {
         return Err(Code::INVALID_RECORD.with_reason("a request must contain exactly one batch per partition"));
     }
@@ -265,6 +259,14 @@ fn check(
     })
 }
 
+fn check_size(topic: &Topic, what: &str, bytes: usize) -> Result<(), KafkaError> {
+    if let Some(limit) = topic.number(Config::BATCH_BYTES).filter(|limit| bytes as u64 > *limit) {
+        let reason = format!("the {what} has {bytes} bytes, and the topic's max.message.bytes is {limit}");
+        return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
+    }
+    Ok(())
+}
+
 /// Checks how far a batch's timestamps are from the node's clock in one direction, if the topic limits that.
 fn check_skew(
     topic: &Topic,
@@ -283,5 +285,28 @@ fn check_skew(
             Err(Code::INVALID_TIMESTAMP.with_reason(reason))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn size_limit_applies_after_recompression() {
+        // The header has format version 2, the LZ4 codec, and a count of 1.
+        let mut batch = vec![0_u8; 61];
+        (batch[16], batch[22], batch[60]) = (2, 3, 1);
+        // A legacy frame is shorter than the standard frame that replaces it. It contains one empty record.
+        batch.extend_from_slice(&[0x02, 0x21, 0x4c, 0x18, 8, 0, 0, 0, 0x70, 12, 0, 0, 0, 1, 1, 0]);
+        let batch = kafka::batch::sealed(batch);
+        let rejection = |limit: usize| {
+            let mut topic = Topic::default();
+            topic.configs.insert("max.message.bytes".into(), limit.to_string());
+            let checked = check(batch.clone(), &topic, false, TimeMs(0), Budget::for_client(&|| false));
+            checked.err().map(|error| error.code)
+        };
+        assert_eq!(rejection(batch.len()), Some(Code::MESSAGE_TOO_LARGE));
+        assert_eq!(rejection(1000), None);
     }
 }
