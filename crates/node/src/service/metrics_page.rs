@@ -231,9 +231,10 @@ impl Observed {
                 votes.of(&[("kind", kind), ("granted", granted)], count.get());
             }
         }
+        let reported = super::member_status::of(&self.handle, &view);
         let mut members = page.gauge("seachange_members", "Members of the cluster.");
         for (role, voter) in [("voter", true), ("learner", false)] {
-            let count = view.members.iter().filter(|member| member.voter == voter).count();
+            let count = reported.iter().filter(|member| member.voter == voter).count();
             members.of(&[("role", role)], count);
         }
     }
