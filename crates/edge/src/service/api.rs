@@ -308,8 +308,8 @@ impl Api {
 
     /// Returns a catalog that reflects everything committed before this call, and a lower bound on its index.
     ///
-    /// Without a quorum, or on a parked node, this returns the local catalog, because operators need it to repair the
-    /// cluster.
+    /// Without a quorum, or on a node that stays parked, this returns the local catalog, because operators need it to
+    /// repair the cluster. A node that is parked while it loads code counts as catching up.
     ///
     /// # Errors
     /// Returns `unavailable` if this node is still catching up.
@@ -320,13 +320,15 @@ impl Api {
                 self.cluster.leader_known(None).await;
             }
         };
-        let is_late = self.cluster.status().parked.is_none()
-            && timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh)
-                .await
-                .is_err();
+        // The node stays parked for a moment after it has loaded the code, so check before and after the wait.
+        let was_loading = self.cluster.is_loading_code();
+        let is_late = timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh)
+            .await
+            .is_err();
+        let is_loading = was_loading || self.cluster.is_loading_code();
         // Read the status first, so that the catalog is never older than the returned index.
         let status = self.cluster.status();
-        if is_late && status.applied < status.committed && status.parked.is_none() {
+        if is_late && status.applied < status.committed && (status.parked.is_none() || is_loading) {
             return Err(ApiError::new(
                 Code::Unavailable,
                 format!(

@@ -391,6 +391,21 @@ async fn new_node_catches_up_before_showing_catalog() {
 }
 
 #[tokio::test]
+async fn compiling_node_withholds_its_stale_catalog() {
+    for (is_loading_code, status) in [(true, 503), (false, 200)] {
+        let served = serve(Fake::leading()).await;
+        served.fake.change_with(|state| {
+            state.parked = Some("a module is not ready".into());
+            state.is_loading_code = is_loading_code;
+            state.committed = state.applied.next();
+            let unconfirmed = |_| Err(ReadError::Unconfirmed("no leader yet".into()));
+            state.confirmations.extend((0..1000).map(unconfirmed));
+        });
+        assert_eq!(served.http.get("/v1/changes").await.status, status);
+    }
+}
+
+#[tokio::test]
 async fn watch_streams_updates_until_change_ends() {
     let served = serve(Fake::leading()).await;
     served

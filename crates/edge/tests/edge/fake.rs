@@ -38,6 +38,7 @@ pub struct State {
     pub applied: Index,
     pub committed: Index,
     pub parked: Option<String>,
+    pub is_loading_code: bool,
     /// The result of [`Overview::readiness`].
     pub readiness: Result<(), machine::NotReady>,
     /// See [`Status::log_ahead_ms`].
@@ -161,6 +162,7 @@ impl Fake {
                 applied: Index(10),
                 committed: Index(10),
                 parked: None,
+                is_loading_code: false,
                 readiness: Ok(()),
                 log_ahead_ms: 0,
                 cut_off: false,
@@ -652,6 +654,10 @@ impl Streams for Fake {
 }
 
 impl Overview for Fake {
+    fn is_loading_code(&self) -> bool {
+        self.state.lock().is_loading_code
+    }
+
     fn decided(&self) -> Pending<'_, ()> {
         Box::pin(self.until(|state| !state.catalog.cluster.service.is_undecided()))
     }

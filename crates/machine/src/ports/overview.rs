@@ -260,6 +260,13 @@ pub enum NotReady {
 pub trait Overview: Send + Sync {
     /// Returns the current status of this node and its cluster.
     fn status(&self) -> Status;
+    /// Returns whether this node is still loading or compiling a version. If that parks the node, it resumes without an
+    /// operator.
+    fn is_loading_code(&self) -> bool;
+    /// Returns how far this node's clock is ahead of the majority of the voters. It is negative if the clock is behind.
+    fn clock_skew_ms(&self) -> i64 {
+        0
+    }
     /// Returns the backlog in this node's state. The default is for implementations that hold no state.
     fn timer_backlog(&self) -> TimerBacklog {
         TimerBacklog::default()

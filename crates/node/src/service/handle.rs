@@ -687,6 +687,17 @@ impl Overview for Handle {
         self.applied_state.leader_waits.lock().clone()
     }
 
+    fn is_loading_code(&self) -> bool {
+        let summary = self.applied_state.summary();
+        let mut needed = summary.catalog.needed();
+        self.applied_state.prepared.get() < summary.applied
+            && needed.any(|version| !self.registry.is_ready(&version.code, &version.manifest))
+    }
+
+    fn clock_skew_ms(&self) -> i64 {
+        self.clocks.skew_ms()
+    }
+
     fn timer_backlog(&self) -> TimerBacklog {
         let next = self.applied_state.summary().timer_to_run();
         let lag_ms = next.and_then(|next| self.clocks.lower_bound().0.checked_sub(next.0));
