@@ -91,6 +91,11 @@ impl LeaderAge {
     }
 }
 
+/// Converts a local time to the time of the majority of the voters. `skew_ms` is negative if the local clock is behind.
+pub(super) fn majority_time_ms(local_ms: u64, skew_ms: i64) -> u64 {
+    local_ms.saturating_add_signed(skew_ms.saturating_neg())
+}
+
 /// Returns an epoch that rises every second. Unlike a Raft term, it also rises across a restore and a cutover.
 fn rising(time_ms: u64) -> Option<i32> {
     let seconds = (time_ms / 1000).checked_sub(ORIGIN_SECONDS)?;
@@ -137,6 +142,12 @@ mod tests {
             assert_eq!(EpochPolicy::of(3, &software), expected, "{name} {version}");
             assert_eq!(EpochPolicy::of(4, &software), Constant);
         }
+    }
+
+    #[test]
+    fn skew_is_corrected_in_both_directions() {
+        assert_eq!(majority_time_ms(65_000, 5_000), 60_000);
+        assert_eq!(majority_time_ms(55_000, -5_000), 60_000);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use machine::{Feature, Index, NodeId, Setting};
 
 use super::brokers::{BrokerView, describe, id_of};
 use super::connection::Connection;
-use super::leader_epoch::EpochPolicy;
+use super::leader_epoch::{EpochPolicy, majority_time_ms};
 use super::topic_ids::{derive, id_of_topic};
 use super::{acls, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
@@ -200,7 +200,7 @@ impl Connection {
             // The time is read before the leader is confirmed, so that a deposed leader never gets a later epoch.
             let start = clock.now();
             // An epoch from a clock that is ahead would make the client ignore every other node.
-            let start_ms = clock.wall_ms().saturating_sub(broker.cluster.status().clock_off_ms);
+            let start_ms = majority_time_ms(clock.wall_ms(), broker.cluster.clock_skew_ms());
             let destination = self.destination().await;
             let leader = destination.brokers.leader;
             if let Some(leader) = leader.filter(|_| self.epoch_policy == EpochPolicy::Rising) {
