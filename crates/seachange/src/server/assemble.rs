@@ -142,6 +142,12 @@ impl Assembled {
         self.edge.drain(Duration::ZERO).await;
         self.node.shutdown().await;
     }
+
+    /// Like [`Assembled::abandon`], for a node that will not restart and need not wait for a blocked worker.
+    pub(super) async fn abandon_for_exit(self) {
+        self.edge.drain(Duration::ZERO).await;
+        self.node.shutdown_within(EXIT_JOIN_LIMIT).await;
+    }
 }
 
 /// The capabilities of a server binary, which can differ between binaries.

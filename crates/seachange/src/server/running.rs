@@ -146,7 +146,11 @@ impl Running {
             let Some(instance) = self.node.take() else {
                 continue;
             };
-            instance.abandon().await;
+            if matches!(ending, ExitReason::Stop(_)) {
+                instance.abandon_for_exit().await;
+            } else {
+                instance.abandon().await;
+            }
             // A member that is removed while it runs must stay out. Otherwise it could never be removed.
             let may_reuse = may_reuse && !self.was_member;
             let (reason, restarted) = match ending {
