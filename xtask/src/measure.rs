@@ -49,7 +49,7 @@ pub fn run(command: &mut Command, deadline: Option<Duration>) -> io::Result<Meas
     })
 }
 
-/// Gives the process a group of its own. Ctrl-C does not reach that group, so on Linux the process ends with its parent.
+/// Gives the process a separate group. Ctrl-C does not reach that group, so on Linux the process ends with its parent.
 fn isolate(command: &mut Command) {
     command.process_group(0);
     #[cfg(target_os = "linux")]

@@ -35,7 +35,7 @@ impl Report {
     pub fn add(&mut self, test: &Test, outcome: &Outcome) {
         let Outcome { measurement, output } = outcome;
         // A test that exits the process has not reached its end, even if the status is 0.
-        let result = if measurement.status.success() && output.contains("test result: ok.") {
+        let result = if measurement.status.success() && has_passed_a_test(output) {
             self.passed += 1;
             "ok"
         } else {
@@ -82,4 +82,23 @@ impl Report {
 /// Returns the totals of the last run, in the format of `cargo test`.
 pub fn closing_line(root: &Path) -> anyhow::Result<String> {
     Ok(fs::read_to_string(root.join(WORK_DIR).join(CLOSING_LINE_FILE))?)
+}
+
+fn has_passed_a_test(output: &str) -> bool {
+    let mut totals = output.split("test result: ok. ").skip(1);
+    totals.any(|totals| !totals.starts_with("0 passed"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_without_tests_does_not_pass() {
+        assert!(has_passed_a_test(
+            "test result: ok. 0 passed;\ntest result: ok. 1 passed;"
+        ));
+        assert!(!has_passed_a_test("test result: ok. 0 passed;"));
+        assert!(!has_passed_a_test("running 1 test"));
+    }
 }
