@@ -7,7 +7,7 @@ use environment::BoxFuture;
 
 use crate::service::Api;
 
-/// A handler together with its extractors. Every function has a type of its own, so without this wrapper axum's routing
+/// A handler together with its extractors. Every function has a separate type, so without this wrapper axum's routing
 /// and service code would be compiled once for each route. It adds no allocation, because axum boxes the future anyway.
 #[derive(Clone, Copy)]
 pub(super) struct ErasedHandler(pub fn(Request, Api) -> BoxFuture<'static, Response>);

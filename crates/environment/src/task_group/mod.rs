@@ -7,7 +7,7 @@
 //! | `spawn_restarting`, `spawn_restarting_worker` | The task starts again after a back-off. |
 //!
 //! A task that returns has finished its work, or was asked to stop. Panics always reach the underlying spawner, so the
-//! simulator sees them. The group has no task of its own, and spawns in the caller's order.
+//! simulator sees them. The group has no supervisor task, and spawns in the caller's order.
 
 mod member;
 mod restart;
@@ -170,7 +170,7 @@ impl Tasks for TaskGroup {
     }
 }
 
-/// These methods are not part of the supported API. Outside a group, they spawn an ordinary task.
+/// Internal methods, outside the supported API. Outside a group, they spawn an ordinary task.
 #[doc(hidden)]
 impl Environment {
     /// Spawns a task whose panic stops the node.

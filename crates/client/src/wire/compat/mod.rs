@@ -1,6 +1,6 @@
 //! Types and names of earlier releases. They are exported from [`v1`](super::v1), where those releases had them.
 //!
-//! These types cannot gain fields. Each has a complete, `#[non_exhaustive]` counterpart, which nodes use and which has
+//! Released types cannot gain fields. Each has a complete, `#[non_exhaustive]` counterpart, which nodes use and which has
 //! the released name in the OpenAPI document. A `From` conversion to a released type omits the newer fields.
 
 mod change;
