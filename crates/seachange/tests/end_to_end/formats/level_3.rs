@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use client::{Http, Options};
+use kafka::messages::{Fetch, FetchPartition, FetchedPartition, READ_COMMITTED};
 use machine::Digest;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Fixtures, assert_blob_and_tokens, ok, raise, replay};
 use crate::binary::{CommandLine, app, program};
@@ -172,6 +174,95 @@ async fn exported_collections_are_imported() {
         assert_eq!(node.run(&["collection", "export", format]), books, "{format}");
     }
     node.stop();
+}
+
+/// Checks that a directory of `supplement.tar.zst` replays to the digest that the release computed.
+fn assert_released_digest(fixtures: &Fixtures, directory: &str) {
+    let released = std::fs::read_to_string(fixtures.path(&format!("{directory}.digest"))).unwrap();
+    assert_eq!(
+        replay(program(), &fixtures.path(directory)),
+        released.trim_end(),
+        "{directory}"
+    );
+}
+
+#[test]
+fn transformed_migration_is_read_and_repeated() {
+    let fixtures = Fixtures::of_level(3);
+    let [source, target] = ["origin", "transformed"].map(|directory| {
+        assert_released_digest(&fixtures, directory);
+        fixtures.serve(directory)
+    });
+    let mut released = json_of(&std::fs::read_to_string(fixtures.path("migration.json")).unwrap());
+    // A restart advances the index of the response.
+    released.as_object_mut().unwrap().remove("index");
+    let shown = json_of(&target.run(&["migrate", "show", "--json"]));
+    assert_eq!(released_fields(&shown, &released), released);
+    let only_row = || json_of(&target.run(&["scan", "counter", "counters", "--json"]));
+    assert_eq!(only_row(), json!({"key": "sheep", "document": 20}));
+
+    source.run(&["send", "counter", "count", r#""sheep""#]);
+    let transform = shown["tables"][0]["program"].as_str().unwrap();
+    let start = ["migrate", "start", "--from", source.http(), "--app", "counter"];
+    target.run(&[&start[..], &["--table", "counters", "--transform", transform]].concat());
+    assert_eq!(only_row(), json!({"key": "sheep", "document": 30}));
+    target.run(&["verify"]);
+    target.stop();
+    source.stop();
+}
+
+/// Fetches partition 0 of `topic` from its start, as a `read_committed` Kafka consumer does.
+async fn fetch_committed(node: &NodeProcess, topic: &str) -> FetchedPartition {
+    let bytes_max = i32::MAX;
+    let partition = FetchPartition {
+        offset: 0,
+        bytes_max,
+        ..Default::default()
+    };
+    let request = Fetch {
+        isolation: READ_COMMITTED,
+        bytes_max,
+        topics: vec![(topic.into(), vec![partition])],
+        ..Default::default()
+    };
+    let address = node.ready["kafka"].as_str().unwrap();
+    let mut stream = environment::real::environment().network.connect(address).await.unwrap();
+    stream.write_all(&kafka::frame(1, &request)).await.unwrap();
+    let mut frame = vec![0_u8; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut frame).await.unwrap();
+    let mut response = kafka::response::<Fetch>(bytes::Bytes::from(frame)).unwrap().1;
+    response.topics.remove(0).1.remove(0)
+}
+
+#[tokio::test]
+async fn aborted_and_expired_transactions_are_omitted() {
+    let fixtures = Fixtures::of_level(3);
+    assert_released_digest(&fixtures, "transactions");
+    let node = NodeProcess::start_with(Path::new(&fixtures.path("transactions")), "a", &crate::kafka::PORT);
+    // The transaction at offset 4 was open when the release stopped. It has timed out, so this node must abort it.
+    let fetched = crate::wait::until_some(&environment::real::environment(), "the abort", async || {
+        Some(fetch_committed(&node, "payments").await).filter(|fetched| fetched.stable_end > 4)
+    })
+    .await;
+    let aborted: Vec<_> = fetched.aborted.iter().map(|aborted| aborted.first).collect();
+    assert_eq!((fetched.stable_end, fetched.end, aborted), (7, 7, vec![0, 4]));
+
+    let page = get(&node, "/v1/topics/payments/partitions/0/records?from=0").await;
+    let visible = json!([{"offset": 2, "value": {"text": "committed"}}, {"offset": 5, "value": {"text": "later"}}]);
+    assert_eq!(released_fields(&page["records"], &visible), visible);
+    node.run(&["verify"]);
+    node.stop();
+}
+
+/// The module replies with its caller, so a lost or misplaced caller changes a reply.
+#[test]
+fn recorded_callers_reach_the_module() {
+    let fixtures = Fixtures::of_level(3);
+    assert_released_digest(&fixtures, "callers");
+    let [package, recording] = ["whoami", "whoami.recording"].map(|name| fixtures.path(name));
+    let compared = json_of(&ok(program(), &["app", "test", &package, &recording, "--json"]));
+    let released = json!({"commands": 3, "answers_different": 0});
+    assert_eq!(released_fields(&compared, &released), released);
 }
 
 #[test]
