@@ -132,16 +132,7 @@ impl Manifest {
         if self.version.0 == 0 {
             return refuse("/version", "the version must be at least 1".into());
         }
-        let bytes = self.to_bytes().len();
-        if bytes > limits::MANIFEST_BYTES_MAX {
-            return refuse(
-                "",
-                format!(
-                    "its size of {bytes} bytes exceeds the limit of {} bytes",
-                    limits::MANIFEST_BYTES_MAX
-                ),
-            );
-        }
+        self.check_size()?;
         self.check_counts()?;
         let [commands, queries, tables, _] = self.names();
         for (list, names) in [commands, queries, tables] {
@@ -176,6 +167,28 @@ impl Manifest {
             }
         }
         self.check_streams()
+    }
+
+    fn check_size(&self) -> Result<(), Error> {
+        let bytes = self.to_bytes().len();
+        if bytes > limits::MANIFEST_BYTES_MAX {
+            let parts = [
+                ("/about", self.about.len()),
+                ("/commands", self.commands.to_bytes().len()),
+                ("/queries", self.queries.to_bytes().len()),
+                ("/tables", self.tables.to_bytes().len()),
+                ("/streams", self.streams.to_bytes().len()),
+            ];
+            let largest = parts.into_iter().max_by_key(|(_, bytes)| *bytes);
+            return Err(Error::new(
+                largest.map_or("", |(pointer, _)| pointer),
+                format!(
+                    "its size of {bytes} bytes exceeds the limit of {} bytes",
+                    limits::MANIFEST_BYTES_MAX
+                ),
+            ));
+        }
+        Ok(())
     }
 
     fn check_streams(&self) -> Result<(), Error> {
@@ -270,6 +283,7 @@ mod tests {
         };
         assert_eq!(manifest.check(), Ok(()));
         manifest.about = "x".repeat(limits::MANIFEST_BYTES_MAX);
+        assert_eq!(manifest.check().unwrap_err().pointer, "/about");
         let refusal = manifest.check().map_err(|error| error.to_string());
         assert!(refusal.is_err_and(|text| text.contains(&format!("{} bytes", limits::MANIFEST_BYTES_MAX))));
     }

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Request;
 use client::wire::{ChangePlan, Code, PlanCheck, PlanPreview, PlanStep, Verdict};
-use machine::{PlanApplication, Safeguards, change};
+use machine::change;
 
 use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
@@ -41,7 +41,8 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;
     let overlap = overlapping_moves::check(&api.cluster.catalog(), &plan, &safeguards)?;
-    let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
+    let catalog = api.cluster.catalog();
+    let preview = change::preview(&catalog, &plan, &safeguards);
 
     let moved = moves::size(&api, &plan, &preview.moves).await?;
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
@@ -53,7 +54,10 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
             Some(code) => codes::from_rejection(code, &check.what).0.detail,
             None => check.what,
         };
-        let pointer = check.code.and_then(|_| locate_failure(check.name, &plan, &safeguards));
+        let declaration = check
+            .code
+            .and_then(|_| change::locate_failure(&catalog, &plan, &safeguards, check.name));
+        let pointer = declaration.as_deref().map(codes::manifest_pointer);
         PlanCheck::new(check.name, show_verdict(check.verdict), what).with_pointer(pointer)
     });
     let checks = preconditions
@@ -78,18 +82,6 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         .map(|step| PlanStep::new(step.name, step.what, step.undo))
         .collect();
     Ok(Json(shown))
-}
-
-/// Returns a pointer to the declaration that fails the precondition `name`. Most other preconditions fail because of the
-/// cluster's state, or because a declaration is missing.
-fn locate_failure(name: &str, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
-    let declaration = match name {
-        "manifest" => plan.manifest.check().err()?.pointer,
-        "contract" => safeguards.contract.as_ref()?.check(&plan.manifest).err()?.pointer,
-        "newer" | "number" => "/version".to_owned(),
-        _ => return None,
-    };
-    Some(codes::manifest_pointer(&declaration))
 }
 
 fn show_verdict(verdict: change::Verdict) -> Verdict {

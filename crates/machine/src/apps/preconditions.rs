@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands};
+use crate::manifest::TableSpec;
 use crate::tables::moves;
 use crate::{
     ApplicationVersion, Break, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected,
@@ -306,14 +307,18 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     Err(refused("version_reused", reason))
 }
 
-/// Refuses a new index whose wildcard would select no elements. An index that an earlier level accepted can remain.
-fn check_wildcards(catalog: &Catalog, name: &str, indexes: &[crate::TableIndex]) -> Result<(), Decision> {
+/// Returns the position of a new index whose wildcard would select no elements.
+pub(super) fn unsupported_wildcard(catalog: &Catalog, name: &str, indexes: &[crate::TableIndex]) -> Option<usize> {
     let active = catalog.active_version(name);
     let active = active.and_then(|version| catalog.contract(name, version.manifest.version));
-    let mut new = indexes
-        .iter()
-        .filter(|index| active.is_none_or(|active| !active.indexes.contains(index)));
-    match new.find(|index| index.has_unsupported_wildcard()) {
+    indexes.iter().position(|index| {
+        active.is_none_or(|active| !active.indexes.contains(index)) && index.has_unsupported_wildcard()
+    })
+}
+
+/// Refuses a new index with an unsupported wildcard. An index that an earlier level accepted can remain.
+fn check_wildcards(catalog: &Catalog, name: &str, indexes: &[crate::TableIndex]) -> Result<(), Decision> {
+    match unsupported_wildcard(catalog, name, indexes).and_then(|position| indexes.get(position)) {
         Some(index) if catalog.has(Feature::ElementIndexes) => {
             let reason = format!(
                 "index {:?} of table {}: an index over array elements cannot be unique, and only one of its fields can \
@@ -466,15 +471,31 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
 /// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
 /// to move rows.
 fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
-    moves::check_due(catalog, plan, safeguards.moves())
+    moves::check_due(catalog, plan, safeguards.moves()).map_err(|(_, refusal)| refusal)
 }
 
 /// Checks that the new version can read every shape in which rows of its existing tables may be stored.
 fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
-    let manifest = &plan.manifest;
-    let Some(application) = catalog.applications.get(&manifest.application) else {
+    let Some((table, shape)) = unconverted_shape(catalog, plan, safeguards) else {
         return Ok(());
     };
+    let reason = format!(
+        "table {} may contain rows of shape {shape}, but version {} writes shape {} and does not declare a \
+         conversion from shape {shape}: add that shape to `converts` in the manifest, and handle it in \
+         `migrate`",
+        table.name, plan.manifest.version, table.shape
+    );
+    Err(refused("shape_not_converted", reason))
+}
+
+/// Returns the first table that may contain rows which the new version cannot read, and the shape of those rows.
+pub(super) fn unconverted_shape<'p>(
+    catalog: &Catalog,
+    plan: &'p PlanApplication,
+    safeguards: &Safeguards,
+) -> Option<(&'p TableSpec, Shape)> {
+    let manifest = &plan.manifest;
+    let application = catalog.applications.get(&manifest.application)?;
     let moved = moves::planned(catalog, plan, safeguards.moves());
     for table in &manifest.tables {
         let is_retained = catalog.retained_table(&manifest.application, &table.name).is_some();
@@ -496,14 +517,8 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
             .into_iter()
             .find(|shape| *shape != table.shape && !table.converts.contains(shape))
         {
-            let reason = format!(
-                "table {} may contain rows of shape {shape}, but version {} writes shape {} and does not declare a \
-                 conversion from shape {shape}: add that shape to `converts` in the manifest, and handle it in \
-                 `migrate`",
-                table.name, manifest.version, table.shape
-            );
-            return Err(refused("shape_not_converted", reason));
+            return Some((table, shape));
         }
     }
-    Ok(())
+    None
 }

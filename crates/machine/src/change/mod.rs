@@ -10,7 +10,9 @@ pub(crate) mod model;
 
 pub use crate::apps::rehearsal::next_window;
 pub use crate::apps::verification::next_verification;
-pub use crate::apps::{Check, Preview, PreviewStep, Verdict, dropped, next_without, preview, tables_dropped};
+pub use crate::apps::{
+    Check, Preview, PreviewStep, Verdict, dropped, locate_failure, next_without, preview, tables_dropped,
+};
 pub use crate::members::check_members;
 pub use dispatch::report;
 pub use model::blocker::Blocker;

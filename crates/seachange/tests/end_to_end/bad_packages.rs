@@ -287,6 +287,7 @@ async fn rejected_plan_identifies_its_cause() {
         ),
         (r#""endpoints":["http://bank"]"#, "pointer", "/manifest/endpoints"),
         (r#""about":"other""#, "reason", "version_not_newer"),
+        (r#""about":"other""#, "pointer", "/manifest/version"),
     ] {
         let manifest = format!(r#"{{"application":"ledger","version":1,{declarations}}}"#);
         let plan = format!(r#"{{"manifest":{manifest},"code":{{"native":true}}}}"#);
@@ -306,6 +307,32 @@ fn ledger(version: u32, change: impl Fn(String) -> String) -> tempfile::TempDir 
     std::fs::write(directory.path().join("manifest.toml"), manifest).unwrap();
     std::fs::copy(from.join("ledger.wasm"), directory.path().join("ledger.wasm")).unwrap();
     directory
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflicts_and_limits_name_their_line() {
+    let fixture = BadInputFixture::new().await;
+    let large = format!("[config] #\ntext = '{}'\n[[queries]]", "x".repeat(64 << 10));
+    // A comment marks the line with the mistake.
+    for (from, to) in [
+        ("shape = 2\nconverts = [1]", "shape = 2 #"),
+        ("name = \"transfer\"", "name = 'transfer'\nversions = [2] #"),
+        ("[[commands]]\nname = \"open\"", "[[commands]] #\nname = 'other'"),
+        (
+            "[[queries]]",
+            "[[moves]] #\nfrom = 'absent'\nto = 'accounts'\n[[queries]]",
+        ),
+        ("[[queries]]", large.as_str()),
+    ] {
+        let directory = ledger(2, |manifest| manifest.replacen(from, to, 1));
+        let manifest = std::fs::read_to_string(directory.path().join("manifest.toml")).unwrap();
+        let line = manifest.lines().position(|line| line.ends_with('#')).unwrap() + 1;
+        let error = fixture
+            .line
+            .fails(6, &["app", "upgrade", "ledger", &text_of(directory.path())]);
+        assert!(error.contains(&format!("line {line}:")), "line {line}: {error}");
+    }
+    fixture.cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

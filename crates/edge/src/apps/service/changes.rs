@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
-use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step};
+use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step, change};
 use serde::{Deserialize, Serialize};
 
 use crate::apps::{convert, manifest_depth, programs, rehearsal};
-use crate::codes::ApiError;
+use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::json::{locate_error, parse};
 use crate::service::{Api, Call, Encoded, Operation, Written};
@@ -46,7 +46,24 @@ pub(crate) async fn plan(api: &Api, call: Call<ChangePlan>) -> Result<Written<Pl
         contract.check(&plan.manifest).map_err(invalid)?;
     }
     programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    api.propose_plan(call.request, plan_entry(plan, safeguards)).await
+    let entry = plan_entry(plan.clone(), safeguards.clone());
+    let planned = api.propose_plan(call.request, entry).await;
+    planned.map_err(|error| locate_rejection(api, &plan, &safeguards, error))
+}
+
+/// Adds a pointer to a rejection by apply, which reports none, if the same precondition still fails.
+fn locate_rejection(api: &Api, plan: &PlanApplication, safeguards: &Safeguards, error: ApiError) -> ApiError {
+    let catalog = api.cluster.catalog();
+    let is_same = |code: &str| {
+        let rejection = codes::from_rejection(code, "");
+        rejection.code() == error.code() && rejection.0.reason == error.0.reason
+    };
+    let checks = change::preview(&catalog, plan, safeguards).checks;
+    let failed = checks.iter().find(|check| check.code.is_some_and(is_same));
+    match failed.and_then(|check| change::locate_failure(&catalog, plan, safeguards, check.name)) {
+        Some(declaration) => error.in_manifest(&declaration),
+        None => error,
+    }
 }
 
 fn invalid_manifest(code: Code, error: &machine::manifest::Error) -> ApiError {

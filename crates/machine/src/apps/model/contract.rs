@@ -187,7 +187,7 @@ impl Contract {
     /// # Errors
     /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
-        self.check_size()?;
+        self.check_size(manifest)?;
         if let Some((position, declared)) = self
             .differences
             .iter()
@@ -212,8 +212,7 @@ impl Contract {
         for (cast, pointer) in self.upcasts.iter().zip(self.upcast_pointers(manifest)) {
             self.check_upcast(manifest, cast, &pointer)?;
         }
-        let commands = self.schemas.iter().map(|it| manifest.command_pointer(&it.command));
-        for (schema, pointer) in self.schemas.iter().zip(nested_pointers(commands, "schemas")) {
+        for (schema, pointer) in self.schemas.iter().zip(self.schema_pointers(manifest)) {
             self.check_schema(manifest, schema, &pointer)?;
         }
         self.check_differences()?;
@@ -239,7 +238,29 @@ impl Contract {
         schemas.find(|schema| schema.command == command && schema.version == version)
     }
 
-    fn check_size(&self) -> Result<(), Error> {
+    pub(crate) fn schema_pointers(&self, manifest: &Manifest) -> Vec<String> {
+        let commands = self.schemas.iter().map(|it| manifest.command_pointer(&it.command));
+        nested_pointers(commands, "schemas").collect()
+    }
+
+    /// Returns a pointer to the declaration that contributes most to the contract's size.
+    fn largest_declaration(&self, manifest: &Manifest) -> String {
+        let programs = self.programs().map(|(_, program)| program.len());
+        let schemas = self.schemas.iter().map(|it| it.schema.len());
+        let others = [
+            (self.config.len(), "/config"),
+            (self.indexes.to_bytes().len(), "/tables"),
+            (self.moves.to_bytes().len(), "/moves"),
+        ];
+        let largest = programs
+            .zip(self.program_pointers(manifest))
+            .chain(schemas.zip(self.schema_pointers(manifest)))
+            .chain(others.map(|(bytes, pointer)| (bytes, pointer.to_owned())))
+            .max();
+        largest.map(|(_, pointer)| pointer).unwrap_or_default()
+    }
+
+    fn check_size(&self, manifest: &Manifest) -> Result<(), Error> {
         // Do not count an empty list's length byte, so that older contracts have the same size as before.
         fn optional_bytes<T: Codec>(list: &Vec<T>) -> usize {
             if list.is_empty() { 0 } else { list.to_bytes().len() }
@@ -253,7 +274,7 @@ impl Contract {
             + self.config.len();
         if bytes > limits::CONTRACT_BYTES_MAX {
             return Err(Error::new(
-                "",
+                self.largest_declaration(manifest),
                 format!(
                     "its programs and schemas total {bytes} bytes, which exceeds the limit of {} bytes",
                     limits::CONTRACT_BYTES_MAX

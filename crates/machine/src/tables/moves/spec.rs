@@ -23,24 +23,32 @@ fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Optio
 
 /// Refuses to install a version with moves over a removed application. Moves require an active version, so the removed
 /// version must be reinstalled first.
-fn check_removed(catalog: &Catalog, name: &str, declared: &[TableMove]) -> Result<(), Decision> {
+fn check_removed<'m>(
+    catalog: &'m Catalog,
+    name: &str,
+    declared: &'m [TableMove],
+) -> Result<(), (&'m TableMove, Decision)> {
     let Some(removed) = catalog.removed.get(name) else {
         return Ok(());
     };
     let version = removed.version;
-    if due(catalog, name, version, declared).is_empty() {
+    let Some(one) = due(catalog, name, version, declared).first().copied() else {
         return Ok(());
-    }
+    };
     let reason = format!(
         "the rows of {name} are stored in the tables of version {version}, which was removed, and this version uses \
          other tables: reinstall version {version}, and then upgrade to this version"
     );
-    Err(refused("rows_unmoved", reason))
+    Err((one, refused("rows_unmoved", reason)))
 }
 
 /// Validates a plan's moves against the active version. No rows may be lost silently, and every move must be reversible
-/// unless the plan finalizes automatically.
-pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, declared: &[TableMove]) -> Result<(), Decision> {
+/// unless the plan finalizes automatically. The error includes the move that is refused.
+pub(crate) fn check_due<'m>(
+    catalog: &'m Catalog,
+    plan: &PlanApplication,
+    declared: &'m [TableMove],
+) -> Result<(), (&'m TableMove, Decision)> {
     let name = &plan.manifest.application;
     let Some(before) = catalog
         .active_version(name)
@@ -59,11 +67,11 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, declared: &[T
             before.version,
             tables.join(", ")
         );
-        return Err(refused("rows_unmoved", reason));
+        return Err((one, refused("rows_unmoved", reason)));
     }
     let due = due(catalog, name, before.version, declared);
     let is_in_both = |table: &str| before.table(table).is_some() && plan.manifest.table(table).is_some();
-    for one in &due {
+    for &one in &due {
         let TableMove { from, to, .. } = one;
         let unsaid = if is_in_both(from) && !due.iter().any(|other| other.to == *from) {
             Some(from)
@@ -79,24 +87,24 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, declared: &[T
                  from and to {table}, to define what happens to the rows that version {} stores there",
                 plan.manifest.version, before.version
             );
-            return Err(refused("rows_unmoved", reason));
+            return Err((one, refused("rows_unmoved", reason)));
         }
         if catalog.retained_table(name, to).is_some() {
             let reason = format!(
                 "rows move to table {to}, but a retained table of an earlier version has that name: purge it first \
                  (seachange app purge {name} --table {to} --permanent), or use another table name"
             );
-            return Err(refused("rows_unmoved", reason));
+            return Err((one, refused("rows_unmoved", reason)));
         }
         if let Some(reason) = other_shape(one, before, &plan.manifest) {
-            return Err(refused("rows_unmoved", reason));
+            return Err((one, refused("rows_unmoved", reason)));
         }
         if let Some(missing) = one.missing_reverse(&due).filter(|_| !plan.finalize) {
             let reason = format!(
                 "the move from table {from} to table {to} is not reversible, so the change could not be reverted: \
                  {missing}; or plan the change as irreversible (--finalize)"
             );
-            return Err(refused("rows_unmoved", reason));
+            return Err((one, refused("rows_unmoved", reason)));
         }
     }
     Ok(())

@@ -46,12 +46,11 @@ impl ManifestFile {
         })
     }
 
-    /// Prefixes a message with the file's path, and with the line of the declaration at a JSON pointer.
+    /// Prefixes a message with the file's path, and with the line of the declaration at a JSON pointer. A missing
+    /// top-level key is reported at line 1, as the TOML parser does.
     pub fn annotate(&self, pointer: &str, message: &str) -> String {
-        match line_of(&self.text, pointer) {
-            Some(line) => format!("{}, line {line}: {message}", self.path.display()),
-            None => format!("{}: {message}", self.path.display()),
-        }
+        let line = line_of(&self.text, pointer).unwrap_or(1);
+        format!("{}, line {line}: {message}", self.path.display())
     }
 
     /// Applies [`ManifestFile::annotate`] to an error.

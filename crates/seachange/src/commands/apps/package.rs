@@ -328,6 +328,14 @@ mod tests {
     }
 
     #[test]
+    fn missing_module_has_a_line() {
+        let without_key = "application = 'a'\nversion = 1\n";
+        assert!(refused(&[("manifest.toml", without_key.as_bytes())]).contains("line 1:"));
+        let without_file = format!("{without_key}module = 'a.wasm'");
+        assert!(refused(&[("manifest.toml", without_file.as_bytes())]).contains("line 3:"));
+    }
+
+    #[test]
     fn invalid_package_errors_name_the_cause() {
         let manifest: &[u8] = b"application = \"a\"\nversion = 1\nmodule = \"a.wasm\"";
         assert!(refused(&[]).contains("manifest.toml"));
