@@ -77,16 +77,31 @@ impl Gateway {
     /// Sends a read request, and repeats it with the fallback if etcd seems unavailable. With TLS 1.3, a server that
     /// requires a client certificate closes the connection after the handshake, which can look like any other reset.
     async fn call_with_fallback<T: DeserializeOwned>(&mut self, path: &str, body: &Value) -> Result<T, Failure> {
+        let start = self.environment.clock.now();
         let first = self.call_once(path, body).await;
+        // A rejected handshake fails promptly, so after a timeout, the fallback would only double the wait.
+        if first.is_err() && self.environment.clock.now() - start >= RESPONSE_TIME_MAX {
+            return first;
+        }
         let (Err(Failure::Unavailable(_)), Some(fallback)) = (&first, self.fallback.take()) else {
             return first;
         };
         let anonymous = std::mem::replace(&mut self.http, fallback);
         let second = self.call_once(path, body).await;
+        let fallback = std::mem::replace(&mut self.http, anonymous);
         if matches!(second, Err(Failure::Unavailable(_))) {
-            self.fallback = Some(std::mem::replace(&mut self.http, anonymous));
+            self.fallback = Some(fallback);
             return first;
         }
+        if matches!(second, Err(Failure::Interrupted)) {
+            return second;
+        }
+        // etcd may have recovered between the two requests, in which case it does not need the certificate.
+        let third = self.call_once(path, body).await;
+        if !matches!(third, Err(Failure::Unavailable(_))) {
+            return third;
+        }
+        self.http = fallback;
         output::progress(
             "warning: etcd did not respond without a client certificate, so the import presents --certificate. To \
              choose the certificate for etcd, use --etcd-certificate.",
@@ -191,5 +206,37 @@ fn connection_failure(error: Error) -> Failure {
         // `Lines` reports only an oversized line in this way.
         Error::Unreadable { .. } => Failure::TooLarge,
         Error::Problem(_) | Error::Invalid(_) => Failure::Fatal(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// Returns the position of the response that the gateway uses, from a server that responds with `statuses` in turn.
+    async fn chosen_response(statuses: [u16; 3]) -> usize {
+        let environment = environment::real::environment();
+        let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().to_string();
+        environment.spawn("etcd", async move {
+            for (position, status) in statuses.into_iter().enumerate() {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                while stream.read_u8().await.unwrap() != b'}' {}
+                let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 2");
+                let response = format!("{head}\r\n\r\n{position}\n");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        let fallback = Some(environment.clone());
+        let mut gateway = Gateway::new(&environment, fallback, &address, None, Duration::ZERO).unwrap();
+        gateway.call("/v3/kv/range", &json!({})).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn recovery_does_not_select_the_certificate() {
+        assert_eq!(chosen_response([503, 200, 200]).await, 2);
+        assert_eq!(chosen_response([503, 200, 503]).await, 1);
     }
 }
