@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use client::wire::{Collection, CollectionRules, ImportRow, from_base64, to_base64};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 
 /// A line of an export file.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,7 +17,8 @@ pub enum Line {
     Collection(Collection),
 }
 
-/// The JSON form of a line. Unknown fields are ignored, as in release 0.2.0.
+/// The JSON form of a line. Unknown fields are ignored, as in release 0.2.0. That release also ignored `shape`,
+/// `collection` and `rules`, so they can have any type.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Fields {
@@ -35,15 +36,15 @@ struct Fields {
     #[serde(skip_serializing_if = "Option::is_none")]
     document_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    shape: Option<u16>,
+    shape: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    collection: Option<String>,
+    collection: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    rules: Option<CollectionRules>,
+    rules: Option<Box<RawValue>>,
 }
 
 /// A line with nothing but a key and a table, which is how release 0.2.0 deletes a row. Any other field could be a
@@ -66,8 +67,8 @@ impl Line {
         let fields = match self {
             Line::Row { table, row } => Fields::of_row(table, &row)?,
             Line::Collection(Collection { name, rules }) => Fields {
-                collection: Some(name),
-                rules: Some(rules),
+                collection: Some(to_raw_value(&name)?),
+                rules: Some(to_raw_value(&rules)?),
                 ..Fields::default()
             },
         };
@@ -87,8 +88,16 @@ impl Line {
         // Serde would assign the elements of an array to the fields by position.
         ensure!(text.trim_ascii_start().starts_with(b"{"), "it is not a JSON object");
         let mut fields: Fields = serde_json::from_slice(text).map_err(without_line_number)?;
+        if fields.key.is_some() && fields.document.is_some() && !fields.deleted {
+            (fields.collection, fields.rules) = (None, None);
+        }
         if let Some(name) = fields.collection.take() {
-            let rules = fields.rules.take().unwrap_or_default();
+            let name: String = serde_json::from_str(name.get()).context("`collection` is not a string")?;
+            let rules = match fields.rules.take() {
+                Some(rules) => serde_json::from_str(rules.get())
+                    .map_err(|error| anyhow!("invalid `rules`: {}", without_line_number(error)))?,
+                None => CollectionRules::default(),
+            };
             let has_more = serde_json::to_string(&fields)? != "{}";
             ensure!(
                 !has_more,
@@ -99,7 +108,7 @@ impl Line {
         ensure!(fields.rules.is_none(), "it has `rules`, but no `collection`");
         let mut row = ImportRow::new(fields.key()?, fields.document()?);
         if row.document.is_some() {
-            (row.shape, row.expires_at_ms) = (fields.shape, fields.expires_at_ms);
+            (row.shape, row.expires_at_ms) = (fields.shape()?, fields.expires_at_ms);
         }
         let table = fields.table;
         Ok(Line::Row { table, row })
@@ -110,13 +119,13 @@ impl Fields {
     fn of_row(table: Option<String>, row: &ImportRow) -> serde_json::Result<Fields> {
         let mut fields = Fields {
             table,
-            shape: row.shape,
+            shape: row.shape.as_ref().map(to_raw_value).transpose()?,
             expires_at_ms: row.expires_at_ms,
             deleted: row.document.is_none(),
             ..Fields::default()
         };
         match std::str::from_utf8(&row.key) {
-            Ok(key) => fields.key = Some(serde_json::value::to_raw_value(key)?),
+            Ok(key) => fields.key = Some(to_raw_value(key)?),
             Err(_) => fields.key_base64 = Some(to_base64(&row.key)),
         }
         let Some(document) = &row.document else {
@@ -132,6 +141,16 @@ impl Fields {
             None => fields.document_base64 = Some(to_base64(document)),
         }
         Ok(fields)
+    }
+
+    /// Returns the shape, unless the field is not numeric. Ignoring a misspelled number would skip a conversion.
+    fn shape(&self) -> anyhow::Result<Option<u16>> {
+        let text = self.shape.as_deref().map(RawValue::get);
+        let numeric = text.filter(|text| text.trim_matches('"').parse::<f64>().is_ok_and(f64::is_finite));
+        numeric
+            .map(str::parse::<u16>)
+            .transpose()
+            .context("`shape` must be an unquoted integer of at most 65535")
     }
 
     fn key(&self) -> anyhow::Result<Bytes> {
@@ -244,10 +263,27 @@ mod tests {
             r#"{"key":"a","document_base64":"?"}"#,
             r#"{"key":"a","document_text":"1"}"#,
             r#"{"key":true,"document":1}"#,
-            r#"{"collection":"c","key":"a","document":1}"#,
+            r#"{"collection":"c","key":"a"}"#,
+            r#"{"collection":"c","key":"a","deleted":true}"#,
             r#"["t","a"]"#,
         ] {
             assert!(Line::parse(text.as_bytes()).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn unrelated_row_fields_are_ignored() {
+        let parse = |extra: &str| Line::parse(format!(r#"{{"key":"a","document":1,{extra}}}"#).as_bytes());
+        for extra in [
+            r#""shape":"round""#,
+            r#""shape":[2,3]"#,
+            r#""rules":7"#,
+            r#""collection":"c""#,
+        ] {
+            assert_eq!(parse(extra).unwrap(), parse(r#""other":1"#).unwrap(), "{extra}");
+        }
+        for extra in [r#""shape":"2""#, r#""shape":2.0"#] {
+            assert!(parse(extra).is_err(), "{extra}");
         }
     }
 
