@@ -114,7 +114,8 @@ impl Admin {
         self.http.post_json("/v1/tokens", parameters).await
     }
 
-    /// Revokes the token with the given id.
+    /// Revokes the token with the given id. During a migration, the cluster that does not serve may still accept it:
+    /// use [`Admin::revoke_token_with_outcome`] to check.
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).

@@ -176,6 +176,7 @@ routes! {
     Local    Ordinary Control  POST   "/v1/handover/producers" => producer_ids::allocate, To(Vouch);
     Local    Operator Control  POST   "/v1/handover/reopen" => handover::reopen, To(Operate);
     Local    Operator Control  POST   "/v1/handover/reports" => reports::exchange, To(Operate);
+    Local    Operator Control  GET    "/v1/handover/revocations" => handover::revocations, To(Operate);
     Local    Operator Control  POST   "/v1/handover/take-back" => take_back::plan, To(Vouch);
     Local    Bulk     Control  POST   "/v1/handover/take-back/dry-run" => revert_dry_run::at_predecessor, To(Vouch);
     Local    Bulk     Control  POST   "/v1/handover/topics" => topic_migrations::page, To(Operate);

@@ -141,6 +141,7 @@ kinds! {
     Sessions "sessions" => CLIENT_STATE;
     Roles "roles" => CLIENT_STATE;
     Tokens "tokens" => CLIENT_STATE;
+    Revocations "revoked certificates" => CLIENT_STATE;
     Settings "cluster settings" => Treatment::Local("they depend on the cluster's hardware");
     Applications "application versions and modules" => Treatment::Local("each cluster runs its own versions");
     Indexes "secondary indexes" => Treatment::Local("the target builds them from its rows");
@@ -242,7 +243,7 @@ fields!(ClusterCatalog {
     access: [Roles, Tokens],
     security: [Tls],
     admission: [Members],
-    certificates: [Tls],
+    certificates: [Tls, Revocations],
     backup_configurations: [Members],
     scram_sha512: [Tokens],
     calls: [Calls],

@@ -255,3 +255,18 @@ pub(crate) async fn client_state(
     api.read_barrier(Consistency::Linearizable).await?;
     Ok(api.cluster.client_state(behind).await?.to_bytes())
 }
+
+/// Read the revoked certificates for a takeover
+///
+/// Returns them with the hashes of their keys, in the binary format that the target cluster reads.
+#[utoipa::path(
+    get, path = "/v1/handover/revocations", tag = "migrations", operation_id = "read_handover_revocations",
+    responses(
+        (status = 200, description = "All revoked certificates.", body = Vec<u8>, content_type = "application/octet-stream"),
+        BarrierProblems,
+    ),
+)]
+pub(crate) async fn revocations(api: Api) -> Result<Vec<u8>, ApiError> {
+    api.read_barrier(Consistency::Linearizable).await?;
+    Ok(Vec::from_iter(api.cluster.catalog().revoked_certificates().cloned()).to_bytes())
+}

@@ -112,7 +112,10 @@ impl TakeoverDriver {
     ) -> Result<Vec<StreamEnd>, StepError> {
         let (passed, has_passed) = oneshot::channel();
         let check = async move {
-            let inventory = assessment.fenced_inventory(source, fence).await?;
+            let revocations = self.copy_revocations(assessment.catalog, source);
+            let (inventory, revocations) = futures::join!(assessment.fenced_inventory(source, fence), revocations);
+            let inventory = inventory?;
+            revocations?;
             if let Some(reason) = refusal(&assessment.findings(&inventory)) {
                 return Err(StepError::Refused(reason));
             }

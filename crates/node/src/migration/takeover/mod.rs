@@ -5,6 +5,7 @@
 pub(crate) mod assessment;
 mod expiry;
 mod fenced;
+mod revocations;
 mod streams;
 
 use std::sync::Arc;
@@ -188,6 +189,8 @@ impl TakeoverDriver {
             return self.propose(body).await;
         }
         if attempt.outdated.is_none() {
+            // Both are repeated after the fence, when little remains to be done.
+            self.copy_revocations(catalog, source).await?;
             let repaired = self.repair_expiries(assessment, source).await;
             attempt.outdated = Some(repaired.map_err(repair_error)?);
         }

@@ -232,7 +232,11 @@ async fn revocation_reaches_a_released_cluster() {
     let both = Migration::start([&old, program()]).await;
     let [first, second, third, fourth] = [(); 4].map(|()| both.token());
     both.check_certificate(&both.ada(GREEN));
-    both.switch();
+    let switched = both
+        .ada(GREEN)
+        .run(&["migrate", "switch", "--from", both.address(BLUE)]);
+    assert_eq!(switched.code, 0, "{switched:?}");
+    assert_mentions(&switched.err, &["tls revoked"]);
     for (side, token) in [(BLUE, first), (GREEN, second)] {
         both.check_certificate(&both.ada(side));
         both.check_token(&both.ada(side), &token);
@@ -258,4 +262,24 @@ async fn released_client_finds_its_tls_change() {
     let changes = admin.all_changes().await.unwrap().changes;
     assert!(changes.iter().any(|change| change.id == id), "{changes:?}");
     assert_eq!(admin.tls().await.unwrap().certificate.unwrap().name, "green");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cutover_and_revert_copy_missed_revocations() {
+    let both = Migration::start([program(); 2]).await;
+    both.certificates
+        .make(&["create-client", "visitor", "--group", "guests"]);
+    let accepts = |side, file| both.cli(side, file).run(&["settings", "list", "--timeout", "5"]).code == 0;
+    let switch = ["migrate", "switch", "--from", both.address(BLUE)];
+    for (from, to, file, command) in [
+        (BLUE, GREEN, "guest.crt", &switch[..]),
+        (GREEN, BLUE, "visitor.crt", &["migrate", "revert"]),
+    ] {
+        both.ada(from)
+            .ok(&["tls", "revoke", &both.certificates.text(file), "--here"]);
+        assert!(accepts(to, file));
+        both.ada(GREEN).ok(command);
+        assert!(!accepts(to, file), "{command:?}");
+    }
+    assert_eq!(both.revocations(), [2, 2]);
 }

@@ -1,8 +1,10 @@
-//! The client that changes consumers, roles, tokens, topics and settings, and its model of them.
+//! The client that changes consumers, roles, tokens, revocations, topics and settings, and its model of them.
 
 use std::collections::BTreeMap;
 
-use client::wire::{AccessInfo, ConsumerList, RoleList, TokenCreated, TokenList, TopicList, TopicRequest};
+use client::wire::{
+    AccessInfo, ConsumerList, RevocationList, RoleList, TokenCreated, TokenList, TopicList, TopicRequest,
+};
 use client::{Admin, Error, HttpRequest};
 use machine::Setting;
 use serde::de::DeserializeOwned;
@@ -30,6 +32,7 @@ const TOPIC_CONFIG: &str = "retention.ms";
 const SETTING: Setting = Setting::StreamRetainHours;
 
 const OBJECTS: &str = "migrated consumers, roles, tokens and topics equal the model";
+const REVOCATIONS: &str = "a cutover readmits no revoked certificate";
 const SETTINGS: &str = "each cluster keeps its settings";
 
 pub(super) struct Administration<'c> {
@@ -39,6 +42,8 @@ pub(super) struct Administration<'c> {
     objects: Registers,
     /// The tokens that are known to be valid, each with its principal.
     tokens: Vec<(String, TokenCreated)>,
+    /// The fingerprints of the certificates that a serving cluster has revoked.
+    revoked: Vec<String>,
     /// The value of `SETTING` in each cluster.
     settings: [u64; 2],
     serial: u64,
@@ -59,6 +64,7 @@ impl<'c> Administration<'c> {
             secret: bootstrap(context).await?,
             objects: Registers::default(),
             tokens: Vec::new(),
+            revoked: Vec::new(),
             settings,
             serial: 0,
         })
@@ -99,6 +105,42 @@ impl<'c> Administration<'c> {
         let request = HttpRequest::delete(format!("/v1/tokens/{}", token.id));
         let name = format!("token {principal}");
         self.set(&name, Value::Null, &request).await
+    }
+
+    /// Revokes a certificate in the serving cluster only, so that a cutover has to copy the revocation.
+    async fn revoke_certificate(&mut self) -> Result<(), Finding> {
+        self.serial += 1;
+        let hash = format!("{:064x}", self.serial);
+        let body = json!({"identity": {"fingerprint": hash, "key_hash": hash, "name": PREFIX, "expires_ms": 0}});
+        let request = with_token(&post_json("/v1/tls/revocations", &body), &self.secret);
+        let side = self.clusters.serving().await;
+        match self.clusters.sides[side].http().send(&request).await {
+            Ok(_) if self.clusters.serving().await == side => self.revoked.push(hash),
+            Ok(_) => {}
+            Err(error) => self.clusters.tolerate(&request, error).await?,
+        }
+        Ok(())
+    }
+
+    async fn verify_revocations(&self) -> Result<(), Finding> {
+        let request = with_token(&HttpRequest::get("/v1/tls/revocations"), &self.secret);
+        let (context, admin) = (
+            self.clusters.context,
+            &self.clusters.sides[self.clusters.serving().await],
+        );
+        let index = context.retry(|| admin.handover()).await.index;
+        let read = || async {
+            let list: RevocationList = admin.http().send(&request).await?.json()?;
+            // A node without a quorum responds from its local state.
+            let current = (list.index >= index).then_some(list.revocations);
+            current.ok_or_else(|| Error::Unavailable("the list is stale".to_owned()))
+        };
+        let listed = context.retry(read).await;
+        let missing = self
+            .revoked
+            .iter()
+            .find(|hash| listed.iter().all(|it| it.fingerprint != **hash));
+        ensure(missing.is_none(), REVOCATIONS, || format!("{missing:?} is not revoked"))
     }
 
     async fn alter_topic(&mut self) -> Result<(), Finding> {
@@ -157,7 +199,7 @@ impl Client for Administration<'_> {
     async fn write(&mut self) -> Result<(), Finding> {
         let context = self.clusters.context;
         let name = format!("{PREFIX}{}", context.below(NAMES));
-        let (kind, path, value, body) = match context.below(5) {
+        let (kind, path, value, body) = match context.below(6) {
             0 => return self.revoke_token().await,
             1 => return self.alter_topic().await,
             2 => {
@@ -179,6 +221,7 @@ impl Client for Administration<'_> {
                     json!({"grants": grants}),
                 )
             }
+            4 => return self.revoke_certificate().await,
             _ => (
                 "holder",
                 format!("/v1/roles/{ROLE}/holders/{name}"),
@@ -198,6 +241,7 @@ impl Client for Administration<'_> {
     async fn verify(&mut self) -> Result<(), Finding> {
         self.objects.compare(&self.read_objects().await?, OBJECTS)?;
         self.verify_secret().await?;
+        self.verify_revocations().await?;
         for (admin, expected) in self.clusters.sides.iter().zip(self.settings) {
             let settings = self.clusters.context.retry(|| admin.settings()).await.settings;
             let found = settings.iter().find(|setting| setting.name == SETTING.name());

@@ -69,7 +69,9 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         | StateKind::PendingTimers
         | StateKind::FailedTimers => &[Part::Records],
         StateKind::Collections => &[Part::Collections],
-        StateKind::Consumers | StateKind::Roles | StateKind::Tokens | StateKind::Settings => &[Part::Administration],
+        StateKind::Consumers | StateKind::Roles | StateKind::Tokens | StateKind::Revocations | StateKind::Settings => {
+            &[Part::Administration]
+        }
         StateKind::Topics => &[Part::Kafka, Part::Administration],
         StateKind::Producers | StateKind::Groups => &[Part::Kafka],
         StateKind::Calls => &[Part::Calls],

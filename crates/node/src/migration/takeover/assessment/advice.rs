@@ -13,7 +13,7 @@ use super::{Assessment, Inventory, accepts, coverage};
 
 /// The properties of the source that only the advice depends on.
 pub(super) struct Context {
-    level: Level,
+    pub level: Level,
     settings: Vec<SettingRecord>,
     consumers: Vec<ConsumerRecord>,
 }

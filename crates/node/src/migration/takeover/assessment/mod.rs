@@ -17,6 +17,7 @@ use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::{Catalog, Index, Migration, PlanTakeover};
 
 pub(super) use self::inventory::Inventory;
+use super::revocations;
 use crate::migration::remote::observer;
 
 /// The code of a table that stays behind.
@@ -71,6 +72,8 @@ async fn all_findings(
     readiness::explain_irreversible(assessment, &source, &mut findings).await?;
     let advice = advice::findings(assessment, &inventory, &context, &findings);
     findings.extend(advice);
+    let missing = revocations::missing(catalog, &source).await?;
+    findings.extend(revocations::findings(catalog, context.level, missing.as_deref()));
     findings.sort_by_key(|finding| finding.status);
     Ok(findings)
 }
