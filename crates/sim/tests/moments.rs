@@ -13,6 +13,7 @@ fn takeover_survives_partition_at_every_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn takeover_survives_leader_loss_at_every_step() {
     for leader in [NodeSelector::Leader, NodeSelector::SecondLeader] {
         check(TAKEOVER, &Event::TAKEOVER, |_| vec![Action::Kill(leader)]);
@@ -20,12 +21,14 @@ fn takeover_survives_leader_loss_at_every_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn takeover_survives_power_loss_at_every_step() {
     let new_cluster = [4, 5, 6].map(|number| Action::PowerLoss(NodeSelector::Node(number)));
     check(TAKEOVER, &Event::TAKEOVER, |_| new_cluster.to_vec());
 }
 
 #[test]
+#[ignore = "slow"]
 fn replacement_survives_partition_at_every_step() {
     let scenario = "replacement-during-partition.txt";
     check(scenario, &Event::MEMBERS, |fault| vec![fault.clone()]);

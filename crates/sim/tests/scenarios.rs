@@ -7,6 +7,15 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use sim::explore::run_isolated;
 use sim::script::Script;
 
+/// The scenarios that take more than 15 CPU seconds. Only full runs include them.
+const SLOW: [&str; 5] = [
+    "laggard-gets-a-snapshot-of-a-newer-version",
+    "rehearsal-detects-broken-version",
+    "retry-lands-on-the-new-leader",
+    "table-feed-survives-faults",
+    "upgrade-with-unconverted-rows",
+];
+
 fn main() -> ExitCode {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let entries = std::fs::read_dir(directory).expect("the scenarios");
@@ -15,7 +24,8 @@ fn main() -> ExitCode {
     assert!(files.len() >= 16);
     let trials = files.into_iter().map(|file| {
         let name = file.file_stem().expect("a name").to_string_lossy().into_owned();
-        Trial::test(name, move || check(&file))
+        let is_slow = SLOW.contains(&name.as_str());
+        Trial::test(name, move || check(&file)).with_ignored_flag(is_slow)
     });
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }

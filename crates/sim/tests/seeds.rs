@@ -27,6 +27,7 @@ fn fixed_seeds_pass() {
 const MIGRATION_SEEDS: [u64; 3] = [14, 111, 158];
 
 #[test]
+#[ignore = "slow"]
 fn migrated_state_equals_the_model() {
     let scripts = MIGRATION_SEEDS.map(|seed| Suite::Migration.plan(seed));
     for step in MigrationStep::ALL {

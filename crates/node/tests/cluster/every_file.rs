@@ -199,6 +199,7 @@ const REMEDIES: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn any_file_corruption_recovers_or_reports_remedy() {
     simulate(async {
         let mut world = World::new().on_disk();

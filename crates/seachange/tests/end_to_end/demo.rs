@@ -40,6 +40,7 @@ fn demo_loses_and_duplicates_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn table_move_survives_leader_kills() {
     let arguments = [
         "demo",
@@ -63,6 +64,7 @@ fn table_move_survives_leader_kills() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn side_by_side_migration_loses_nothing() {
     let arguments = "demo --scene side-by-side --seconds 5 --resources 1000 --clients 4 --json";
     let result = run(Command::new(program()).args(arguments.split(' ')));
@@ -87,6 +89,7 @@ impl Drop for KillOnDrop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn console_demo_survives_a_visitor() {
     let (home, environment) = (tempfile::tempdir().unwrap(), environment::real::environment());
     let mut command = Command::new(program());

@@ -525,6 +525,7 @@ async fn request_limits_are_enforced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn connection_limit_spares_health_checks() {
     let gateway = Fixture::start(&[]).await;
     // The listener occupies no common slot, so each of these connections obtains one.

@@ -157,6 +157,7 @@ async fn interrupted_run_drains_and_prints_resume_flags() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn large_commands_are_throttled_without_timeouts() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);

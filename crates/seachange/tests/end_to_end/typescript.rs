@@ -27,6 +27,7 @@ fn typescript_ledger_runs_on_released_binaries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ledger_changes_language_under_load() {
     // This also fills the shared code cache, so that the three nodes do not each compile the module.
     assert_matches_recording(program());

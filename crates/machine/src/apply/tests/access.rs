@@ -398,6 +398,7 @@ fn role_and_principal_names_are_validated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn access_state_size_is_limited() {
     let mut run = Run::closed();
     let name = |position: usize| format!("{position:0>width$}", width = crate::limits::PRINCIPAL_BYTES_MAX);

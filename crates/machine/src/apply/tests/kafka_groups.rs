@@ -263,6 +263,7 @@ fn only_groups_with_members_count() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn offsets_are_bounded_from_level_3() {
     for (topic, partitions, max) in [("wide", 500, TOPIC_OFFSETS_MAX), ("audit", 1, STREAM_OFFSETS_MAX)] {
         let mut run = Run::at(Level(3));

@@ -12,6 +12,7 @@ const MODULES: u64 = 300;
 const STACK: usize = 8 << 20;
 
 #[test]
+#[ignore = "slow"]
 fn native_stack_has_double_worst_case_margin() {
     on_large_stack(|| {
         let engine = engine(OptLevel::Speed, RegallocAlgorithm::Backtracking, STACK);
