@@ -6,8 +6,9 @@
 //! | `spawn_essential`, `spawn_essential_worker` | [`TaskGroup::failed`] names the task, and the node stops. |
 //! | `spawn_restarting`, `spawn_restarting_worker` | The task starts again after a back-off. |
 //!
-//! A task that returns has finished its work, or was asked to stop. Panics always reach the underlying spawner, so the
-//! simulator sees them. The group has no supervisor task, and spawns in the caller's order.
+//! A task that returns has finished its work, unless it was spawned with `spawn_permanent`: see [`TaskGroup::returned`].
+//! Panics always reach the underlying spawner, so the simulator sees them.
+//! The group has no supervisor task, and spawns in the caller's order.
 
 mod member;
 mod restart;
@@ -39,6 +40,7 @@ struct Shared {
     running: Mutex<Running>,
     idle: Notify,
     failed: OnceLock<&'static str>,
+    returned: OnceLock<&'static str>,
     /// Unset until the first restart, so that status requests normally take no lock.
     restarts: OnceLock<Mutex<BTreeMap<&'static str, Restart>>>,
     on_restart: fn(&Restart),
@@ -86,6 +88,7 @@ impl TaskGroup {
             running: Mutex::default(),
             idle: Notify::new(),
             failed: OnceLock::new(),
+            returned: OnceLock::new(),
             restarts: OnceLock::new(),
             on_restart,
         }))
@@ -120,6 +123,11 @@ impl TaskGroup {
         self.0.failed.get().copied()
     }
 
+    /// Returns the name of the first permanent task that returned. This is a fault unless the group's owner is stopping.
+    pub fn returned(&self) -> Option<&'static str> {
+        self.0.returned.get().copied()
+    }
+
     /// Drops each task at its next await point. Tasks that are spawned later never run.
     pub fn cancel(&self) {
         let mut running = lock(&self.0.running);
@@ -133,7 +141,8 @@ impl TaskGroup {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    fn is_cancelled(&self) -> bool {
+    /// Returns whether the group is cancelled. Long blocking work must check this, because it has no await points.
+    pub fn is_cancelled(&self) -> bool {
         self.0.is_cancelled.load(Ordering::Acquire)
     }
 
@@ -183,6 +192,16 @@ impl Environment {
         self.add_essential(Thread::Dedicated, name, Box::pin(future));
     }
 
+    /// Spawns an essential task that must run until the node stops.
+    pub fn spawn_permanent(&self, name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
+        self.add_permanent(Thread::Shared, name, Box::pin(future));
+    }
+
+    /// Like [`Environment::spawn_permanent`], but on a dedicated thread.
+    pub fn spawn_permanent_worker(&self, name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
+        self.add_permanent(Thread::Dedicated, name, Box::pin(future));
+    }
+
     /// Spawns the future that `task` returns, and a new one after each panic.
     pub fn spawn_restarting<F>(&self, name: &'static str, mut task: impl FnMut() -> F + Send + 'static)
     where
@@ -204,6 +223,16 @@ impl Environment {
             Some(group) => group.add(thread, name, true, future),
             None => thread.spawn(&*self.tasks, name, future),
         }
+    }
+
+    fn add_permanent(&self, thread: Thread, name: &'static str, future: BoxFuture<'static, ()>) {
+        let task = async move {
+            future.await;
+            if let Some(group) = TaskGroup::current() {
+                group.0.returned.get_or_init(|| name);
+            }
+        };
+        self.add_essential(thread, name, Box::pin(task));
     }
 
     fn add_restarting(&self, thread: Thread, name: &'static str, mut task: restart::Factory) {

@@ -274,6 +274,17 @@ impl Node {
         })
     }
 
+    fn failure(&self) -> Option<String> {
+        // Permanent tasks return when a shutdown closes the applied state.
+        let returned = self
+            .tasks
+            .returned()
+            .filter(|_| !self.handle.applied_state.applied.is_closed());
+        supervision::failure(&self.tasks)
+            .or_else(|| self.handle.group.failure())
+            .or_else(|| returned.map(supervision::ended_unexpectedly))
+    }
+
     async fn next_exit_reason(&self) -> ExitReason {
         let mut exit_reasons = ReceiverGuard {
             owner: &self.exit_reasons,
@@ -282,7 +293,7 @@ impl Node {
         let environment = self.handle.leader.environment();
         let failures = async {
             let failure = loop {
-                match supervision::failure(&self.tasks).or_else(|| self.handle.group.failure()) {
+                match self.failure() {
                     Some(failure) => break failure,
                     None => environment.sleep(Duration::from_millis(200)).await,
                 }

@@ -28,11 +28,14 @@ fn log_restart(restart: &Restart) {
 
 /// Returns the node's exit message if an essential task has failed.
 pub(super) fn failure(tasks: &TaskGroup) -> Option<String> {
-    let task = tasks.failed()?;
-    Some(format!(
-        "the essential task \"{task}\" ended unexpectedly. This is a bug: report the panic in the node's log, and restart \
-         the node"
-    ))
+    tasks.failed().map(ended_unexpectedly)
+}
+
+pub(super) fn ended_unexpectedly(task: &str) -> String {
+    format!(
+        "the essential task \"{task}\" ended unexpectedly. This is a bug: report it with the node's log, and restart the \
+         node"
+    )
 }
 
 /// Cancels all tasks, and waits for them for at most `limit`.

@@ -101,6 +101,23 @@ impl Clock for Faulty {
 }
 
 #[test]
+fn early_return_stops_node_with_task_name() {
+    simulate(async {
+        let mut world = World::new();
+        let outside = world.environment.clone();
+        world.environment = node::task_group(outside.clone()).environment();
+        let a = world.start("a", &[1], None).await;
+        world.environment.spawn_permanent("quitter", async {});
+        let ending = timeout(&outside, WAIT_TIMEOUT, a.node.ended()).await;
+        assert!(
+            matches!(&ending, Ok(ExitReason::Stop(reason)) if reason.contains("quitter")),
+            "{ending:?}"
+        );
+        stop(a).await;
+    });
+}
+
+#[test]
 fn essential_panic_stops_node_with_task_name() {
     simulate(async {
         let mut world = World::new();

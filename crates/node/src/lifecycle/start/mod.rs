@@ -113,7 +113,7 @@ async fn start_in(
     let disk_space = DiskSpace::new(config.maintenance.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
     let handle = start_handle(&config, &applying, &leader, &applied_state, disk_space);
-    environment.spawn_essential("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
+    environment.spawn_permanent("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
     if opened.founding {
         let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
         founded.map_err(StartError::store)?;

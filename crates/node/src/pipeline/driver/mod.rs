@@ -163,7 +163,7 @@ impl Driver {
             applied_state,
             metrics,
         };
-        environment.spawn_essential("driver", driver.run());
+        environment.spawn_permanent("driver", driver.run());
         event_sender
     }
 

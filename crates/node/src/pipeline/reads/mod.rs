@@ -114,7 +114,7 @@ impl Readers {
                     missed: Cell::default(),
                     lifecycle: lifecycle.clone(),
                 };
-                environment.spawn_essential_worker("reader", reader.run(jobs));
+                environment.spawn_permanent_worker("reader", reader.run(jobs));
                 queue
             })
             .collect();
@@ -539,7 +539,7 @@ impl ReadIndexBatcher {
         F: Future<Output = Result<Index, ReadError>> + Send,
     {
         let (questions, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<_>>();
-        environment.spawn_essential("read index", async move {
+        environment.spawn_permanent("read index", async move {
             while let Some(first) = waiting.recv().await {
                 // A read that arrives after the request has started must wait for the next request.
                 let mut round = vec![first];
