@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use environment::TaskGroup;
 use environment::real::RealDisk;
 use fjall::config::PartitioningPolicy;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode, Readable};
@@ -431,7 +432,15 @@ impl View for FjallView {
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error> {
         let mut all = catch_panics(&self.directory, || Ok(self.snapshot.iter(&self.rows)))?;
         let mut throttle = Throttle::new(throttle::BACKGROUND_SLOWDOWN);
+        let tasks = TaskGroup::current();
         while let Some((key, value)) = next_item(&self.directory, &mut all, false)? {
+            // A scan can take minutes. Ending it without an error would look like missing rows.
+            if tasks.as_ref().is_some_and(TaskGroup::is_cancelled) {
+                return Err(Error::Store {
+                    directory: self.directory.to_path_buf(),
+                    detail: "the scan was cancelled, because the node is stopping".to_owned(),
+                });
+            }
             if self.urgency.throttles_scans() {
                 throttle.count(value.len());
             }
@@ -451,6 +460,17 @@ impl View for FjallView {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn cancellation_ends_a_scan() {
+        let directory = tempfile::tempdir().unwrap();
+        let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
+        let tasks = TaskGroup::new(environment::real::environment(), |_| ());
+        let scan = || tasks.scope(async { backend.view().rows(&mut |_, _, _| true) });
+        scan().await.unwrap();
+        tasks.cancel();
+        assert!(matches!(scan().await, Err(Error::Store { .. })));
+    }
 
     #[test]
     fn lost_blob_file_is_damage() {
