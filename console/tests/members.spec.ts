@@ -78,6 +78,11 @@ test("members are added, drained, replaced and removed", async ({ page, startClu
     await submit(demote);
     await expect(rowOf(page, "zone-d")).toContainText("Learner");
 
+    const drain = await begin(page, "zone-b", "Drain");
+    await expect(drain).toContainText("would not form a quorum");
+    await submit(drain);
+    await submit(await begin(page, "zone-b", "End drain"));
+
     const promote = await begin(page, "zone-d", "Promote");
     await cluster.shell(`${await promote.getByRole("group", { name: "CLI equivalent" }).innerText()} --dry-run`);
     await submit(promote);

@@ -81,6 +81,8 @@ export function Maintenance(props: MemberProps): ReactNode {
 function Drain({ member, roster, onOpenChange }: MemberProps & { onOpenChange: (isOpen: boolean) => void }): ReactNode {
   const voters = roster.voters.map((voter) => (voter.node === member.node ? { ...voter, drained: false } : voter));
   const stopped = step("while it is stopped", voters, member);
+  // A healthy cluster of two voters cannot be maintained without an outage, so the leader accepts the drain.
+  const isHealthyPair = voters.length === 2 && voters.every((voter) => isUp(voter) && !voter.drained);
   const run = async (): Promise<void> => {
     await update(member, { drained: true });
     if (!(await waitForLeader((node) => node !== member.node))) {
@@ -97,7 +99,7 @@ function Drain({ member, roster, onOpenChange }: MemberProps & { onOpenChange: (
       undo={{ possible: true, detail: "The drain lasts until you end it or the member restarts." }}
       command={cli("members", "drain", argumentOf(member, roster))}
       disabledReason={roster.blockedReason}
-      invalidReason={stopped.may_fail === null ? "The quorum needs this member." : undefined}
+      invalidReason={stopped.may_fail === null && !isHealthyPair ? "The quorum needs this member." : undefined}
       run={run}
       onOpenChange={onOpenChange}
       success={`${member.name} is drained.`}

@@ -81,7 +81,7 @@ function decode(bytes: Bytes, name: string, keepsByteOrderMark: boolean): string
 export function withLine(text: string, pointer: unknown, message: string): string {
   const [, field, ...keys] = typeof pointer === "string" ? pointer.split("/") : [];
   const path = keys.map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
-  const line = field === "manifest" ? lineOf(text, path) : undefined;
+  const line = field === "manifest" ? (lineOf(text, path) ?? 1) : undefined;
   return line === undefined ? message : `\`${MANIFEST}\`, line ${line}: ${message}`;
 }
 
