@@ -7,11 +7,11 @@ from typing import TypeVar
 T = TypeVar("T")
 
 
-def until(what: str, condition: Callable[[], T | None], seconds: float = 120) -> T:
+def until(what: str, condition: Callable[[], T | None], seconds: float = 120, interval: float = 0.02) -> T:
     """Polls until `condition` returns a true value, and returns that value."""
     deadline = time.monotonic() + seconds
     while not (value := condition()):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out after {seconds} s waiting for {what}")
-        time.sleep(0.02)
+        time.sleep(interval)
     return value

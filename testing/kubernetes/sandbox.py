@@ -5,10 +5,11 @@ import ipaddress
 import os
 import shutil
 import subprocess
-import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TypeVar
+
+from harness import polling
 
 T = TypeVar("T")
 
@@ -38,12 +39,7 @@ def run(*command: str | Path, stdin: str = "") -> str:
 
 def until(what: str, condition: Callable[[], T | None]) -> T:
     """Polls until the condition returns a true value, and returns that value."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {what}; the logs are in {WORK / 'logs'}")
-        time.sleep(0.2)
-    return value
+    return polling.until(f"{what}; the logs are in {WORK / 'logs'}", condition, TIMEOUT_SECONDS, interval=0.2)
 
 
 @functools.cache

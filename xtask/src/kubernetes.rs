@@ -41,6 +41,7 @@ pub fn run(root: &Path, tests: &[String]) -> anyhow::Result<()> {
         .args(["python3", "-B", "-m", "unittest", "--verbose"])
         .args(tests);
     python.env("PATH", std::env::join_paths(path)?);
+    python.env("PYTHONPATH", root.join("testing"));
     python.env("SEACHANGE", root.join(binary));
     run_checked(&mut python, "the tests of the chart and the Compose file")
 }
