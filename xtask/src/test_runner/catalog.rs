@@ -87,12 +87,9 @@ fn tests_of(artifact: &Value) -> anyhow::Result<Vec<Test>> {
     let all = list(&[])?;
     let ignored = list(&["--ignored"])?;
     let ignored = names(&ignored);
-    // The harness prints a reason only when it is asked to run the test.
-    let reasons = if ignored.is_empty() {
-        String::new()
-    } else {
-        output_of(harness(executable, directory).arg("--exact").args(&ignored))?
-    };
+    // The harness prints a reason only when it is asked to run the test. libtest-mimic accepts one name at a time.
+    let ask = |name: &&str| output_of(harness(executable, directory).args(["--exact", name]));
+    let reasons: String = ignored.iter().map(ask).collect::<anyhow::Result<_>>()?;
     let test = |name: &str| Test {
         suite: format!("{}/{target}", directory.file_name().unwrap_or_default().display()),
         name: name.to_owned(),
