@@ -15,7 +15,7 @@ use super::{StepOutcome, TakeoverDriver};
 const NOT_COPIED: &str = "revocation_not_copied";
 
 /// Returns the source's revocations that `catalog` lacks, or `None` if the source's release does not report their keys.
-pub(super) async fn missing(catalog: &Catalog, source: &Admin) -> Result<Option<Vec<RevokedCertificate>>, Error> {
+async fn missing(catalog: &Catalog, source: &Admin) -> Result<Option<Vec<RevokedCertificate>>, Error> {
     let response = match source.http().send(&HttpRequest::get("/v1/handover/revocations")).await {
         Err(error) if error.code() == Code::NotFound => return Ok(None),
         response => response?,
@@ -26,34 +26,53 @@ pub(super) async fn missing(catalog: &Catalog, source: &Admin) -> Result<Option<
     Ok(Some(revoked))
 }
 
+/// Returns the dry run's findings about revocations. `level` is the source's level.
+pub(super) async fn assess(catalog: &Catalog, source: &Admin, level: Level) -> Result<Vec<Finding>, Error> {
+    let (missing, status) = futures::try_join!(missing(catalog, source), source.status())?;
+    // During a rolling upgrade, the driver may reach another node than the dry run does.
+    let is_upgraded = status.members.iter().all(|member| !member.binary.starts_with("0.3."));
+    Ok(findings(catalog, level, missing.as_deref().filter(|_| is_upgraded)))
+}
+
 /// Describes the effect of a takeover on the result of [`missing`]. `source` is the source's level.
-pub(super) fn findings(catalog: &Catalog, source: Level, missing: Option<&[RevokedCertificate]>) -> Vec<Finding> {
+fn findings(catalog: &Catalog, source: Level, missing: Option<&[RevokedCertificate]>) -> Vec<Finding> {
     let own = &catalog.cluster.certificates;
     let Some(missing) = missing else {
         let may_use_tls = !own.members.is_empty() || !catalog.has(Feature::Revocation);
-        let message = "revoked certificates are not copied, because the source runs release 0.3.0: compare `seachange tls \
-                       revoked` in both clusters, and revoke the missing certificates at the destination";
+        let message = "revoked certificates may not be copied, because the source has nodes of release 0.3.0: compare \
+                       `seachange tls revoked` in both clusters, and revoke the missing certificates at the destination";
         let finding = Finding::new(NOT_COPIED, FindingStatus::Warning, "", message.to_owned());
         return Vec::from_iter((may_use_tls && source >= Feature::Revocation.level()).then_some(finding));
     };
-    let mut capacity = limits::REVOKED_CERTIFICATES_MAX.saturating_sub(own.revoked.len());
-    let finding = |revoked: &RevokedCertificate| {
+    let finding = |(revoked, obstacle): (&RevokedCertificate, Option<&str>)| {
         let name = &revoked.certificate.name;
-        let obstacle = if !catalog.has(Feature::Revocation) {
-            "its level does not support revocations"
-        } else if own.members.values().any(|it| it.key == revoked.certificate.key) {
-            "one of its members uses that key"
-        } else if capacity == 0 {
-            "its list of revoked certificates is full"
-        } else {
-            capacity -= 1;
+        let Some(obstacle) = obstacle else {
             let message = format!("{revoked} is revoked at the source, and will be revoked at the destination");
             return Finding::new("revocation_copied", FindingStatus::Note, name, message);
         };
         let message = format!("{revoked} is revoked at the source, but the destination accepts it, because {obstacle}");
         Finding::new(NOT_COPIED, FindingStatus::Warning, name, message)
     };
-    missing.iter().map(finding).collect()
+    missing.iter().zip(obstacles(catalog, missing)).map(finding).collect()
+}
+
+/// Returns, for each certificate, the reason why this cluster cannot revoke it.
+fn obstacles(catalog: &Catalog, missing: &[RevokedCertificate]) -> Vec<Option<&'static str>> {
+    let own = &catalog.cluster.certificates;
+    let mut capacity = limits::REVOKED_CERTIFICATES_MAX.saturating_sub(own.revoked.len());
+    let obstacle = |revoked: &RevokedCertificate| {
+        if !catalog.has(Feature::Revocation) {
+            Some("its level does not support revocations")
+        } else if own.members.values().any(|it| it.key == revoked.certificate.key) {
+            Some("one of its members uses that key")
+        } else if capacity == 0 {
+            Some("its list of revoked certificates is full")
+        } else {
+            capacity -= 1;
+            None
+        }
+    };
+    missing.iter().map(obstacle).collect()
 }
 
 impl TakeoverDriver {
@@ -62,15 +81,23 @@ impl TakeoverDriver {
         if !catalog.has(Feature::Revocation) {
             return Ok(());
         }
-        for revoked in missing(catalog, source).await?.unwrap_or_default() {
-            let fingerprint = revoked.certificate.fingerprint;
+        let missing = missing(catalog, source).await?.unwrap_or_default();
+        let mut uncopied = 0_usize;
+        for (obstacle, revoked) in obstacles(catalog, &missing).into_iter().zip(missing) {
             let body = Body::ChangeRevocation(ChangeRevocation::Revoke {
                 certificate: revoked.certificate,
                 reason: revoked.reason,
             });
-            if let Decision::Refused { reason, .. } = self.commands.propose(body).await? {
-                warn!(%fingerprint, reason, "this cluster accepts a certificate that the source has revoked");
+            // Proposals that are certain to be refused would use up the hold time.
+            if obstacle.is_some() || matches!(self.commands.propose(body).await?, Decision::Refused { .. }) {
+                uncopied += 1;
             }
+        }
+        if uncopied > 0 {
+            warn!(
+                uncopied,
+                "this cluster accepts certificates that the source has revoked: compare `seachange tls revoked`"
+            );
         }
         Ok(())
     }

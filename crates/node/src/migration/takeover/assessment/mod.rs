@@ -72,8 +72,7 @@ async fn all_findings(
     readiness::explain_irreversible(assessment, &source, &mut findings).await?;
     let advice = advice::findings(assessment, &inventory, &context, &findings);
     findings.extend(advice);
-    let missing = revocations::missing(catalog, &source).await?;
-    findings.extend(revocations::findings(catalog, context.level, missing.as_deref()));
+    findings.extend(revocations::assess(catalog, &source, context.level).await?);
     findings.sort_by_key(|finding| finding.status);
     Ok(findings)
 }
