@@ -24,7 +24,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 #[command(after_help = "\
 \
 Example:
-  seachange gateway --to blue:7070,green:7070 --http 127.0.0.1:7000
+  seachange gateway --to source:7070,target:7070 --http 127.0.0.1:7000
 
 With a certificate (seachange cert create-gateway), the gateway uses TLS on both sides. The cluster accepts the identities of clients
 with certificates once the gateway's own name has the role gateway: seachange role grant gateway NAME.

@@ -63,7 +63,7 @@ pub enum Command {
     /// Hand back to the other cluster, with all writes made since the switch
     #[command(after_help = "Example:\n  seachange migrate revert")]
     Revert(revert::RevertArguments),
-    /// Make the takeover permanent, so that it can no longer be reverted
+    /// Make the cutover permanent, so that it can no longer be reverted
     #[command(after_help = "Example:\n  seachange migrate finalize")]
     Finalize(revert::FinalizeArguments),
     /// Make a cluster serve again after it handed over to a cluster that is now lost
@@ -77,10 +77,10 @@ pub enum Command {
 #[command(after_help = "\
 \
 Examples:
-  seachange migrate start --from blue:7070 --app ledger --follow
-  seachange migrate start --from blue:7070 --app ledger --follow --filter 'accounts=.document.balance > 0'
-  seachange migrate start --from blue:7070 --app ledger --table accounts --as-command import
-  seachange migrate start --from blue:7070 --topics --follow
+  seachange migrate start --from source:7070 --app ledger --follow
+  seachange migrate start --from source:7070 --app ledger --follow --filter 'accounts=.document.balance > 0'
+  seachange migrate start --from source:7070 --app ledger --table accounts --as-command import
+  seachange migrate start --from source:7070 --topics --follow
   seachange migrate start --from accounts.csv --app ledger --table accounts --key id
   seachange migrate start --from etcd://127.0.0.1:2379/accounts/ --app ledger --table accounts
 

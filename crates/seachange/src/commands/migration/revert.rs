@@ -47,7 +47,7 @@ pub struct FinalizeArguments {
 #[command(after_help = "\
 \
 Example:
-  seachange migrate reopen --destroyed 5a1b5c0742b2b1ad --at blue:7070
+  seachange migrate reopen --destroyed 5a1b5c0742b2b1ad --at source:7070
 
 The other cluster must be permanently down. Writes that it had not yet replicated back are lost, and so are any that it acknowledges
 later. If it is still running, use `seachange migrate revert`, which loses nothing.")]
@@ -67,9 +67,9 @@ pub struct ReopenArguments {
 #[command(after_help = "\
 \
 Example:
-  seachange migrate forget 5a1b5c0742b2b1ad --at blue:7070
+  seachange migrate forget 5a1b5c0742b2b1ad --at source:7070
 
-The cluster in --at stops recording changes for the other cluster, stops expecting a takeover by it, and stops checking whether
+The cluster in --at stops recording changes for the other cluster, stops expecting a cutover to it, and stops checking whether
 it accepts writes.")]
 pub struct ForgetArguments {
     /// Id of the other cluster

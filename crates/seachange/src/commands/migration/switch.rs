@@ -30,9 +30,9 @@ pub(super) const REPORTED: [TakeoverFindingStatus; 4] = [
 #[command(after_help = "\
 \
 Examples:
-  seachange migrate switch --from blue:7070 --at green:7070 --dry-run
-  seachange migrate switch --from blue:7070 --at green:7070
-  seachange migrate switch --from blue:7070 --at green:7070 --exclude ledger.audit
+  seachange migrate switch --from source:7070 --at target:7070 --dry-run
+  seachange migrate switch --from source:7070 --at target:7070
+  seachange migrate switch --from source:7070 --at target:7070 --exclude ledger.audit
 
 --at specifies the cluster that takes over. It must already follow all tables and streams of the other one: `seachange migrate start --follow`.
 The other cluster pauses briefly, and then forwards all requests. `seachange migrate revert` switches back.")]
@@ -42,7 +42,7 @@ pub struct SwitchArguments {
     pub from: Vec<String>,
     #[command(flatten)]
     pub takeover: TakeoverFlags,
-    /// Start serving although the other cluster was lost during the handover; if it still runs somewhere, both clusters
+    /// Start serving although the other cluster was lost during the cutover; if it still runs somewhere, both clusters
     /// accept writes
     #[arg(long, conflicts_with = "dry_run")]
     pub force: bool,
@@ -55,7 +55,7 @@ pub struct SwitchArguments {
 /// The flags that configure a takeover.
 #[derive(Debug, clap::Args)]
 pub struct TakeoverFlags {
-    /// Maximum time for which the other cluster holds requests; it resumes serving if the takeover takes longer
+    /// Maximum time for which the other cluster holds requests; it resumes serving if the cutover takes longer
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
     /// Loss to accept, as named by --dry-run: an application, table, stream or topic, or APP.TABLE:CAUSE for rows
