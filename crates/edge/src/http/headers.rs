@@ -44,6 +44,7 @@ pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> R
 /// Rejects a body whose transfer coding the server does not remove (RFC 9112, section 6.1). It must run before a request can be
 /// forwarded, which drops the header.
 pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Response {
+    // Each line is checked separately. Some proxies repeat the header without encoding twice, which every release accepts.
     let mut lists = request.headers().get_all(header::TRANSFER_ENCODING).iter();
     if lists.all(|list| is_decoded(list.as_bytes())) {
         return next.run(request).await;
