@@ -7,12 +7,11 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use sim::explore::run_isolated;
 use sim::script::Script;
 
-/// The scenarios that take more than 15 CPU seconds. Only full runs include them.
-const SLOW: [&str; 5] = [
+/// The scenarios that take more than 12 CPU seconds. Only full runs include them.
+const SLOW: [&str; 4] = [
     "laggard-gets-a-snapshot-of-a-newer-version",
     "rehearsal-detects-broken-version",
     "retry-lands-on-the-new-leader",
-    "table-feed-survives-faults",
     "upgrade-with-unconverted-rows",
 ];
 
