@@ -138,5 +138,6 @@ pub use tables::model::moves::{
 };
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
 pub use tables::moves::{next_move, planned as planned_moves};
+pub use tables::remainders;
 pub use tables::timers::FAILED_TIMERS;
 pub use wording::{translate, translate_about, translate_with};

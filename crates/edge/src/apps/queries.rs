@@ -86,7 +86,9 @@ async fn run_locally(
     let (outcome, bytes) = match result.value {
         ReadValue::Reply(bytes) => (QueryOutcome::Answered, bytes),
         ReadValue::Refused(bytes) => (QueryOutcome::Refused, bytes),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => return Err(codes::wrong_value()),
+        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Remainders(_) => {
+            return Err(codes::wrong_value());
+        }
     };
     Ok(QueryReply {
         index: result.index.0,

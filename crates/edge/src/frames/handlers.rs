@@ -241,9 +241,11 @@ impl Frames {
                     index: response.index.0,
                     document,
                 })),
-                ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_) => {
-                    Err(codes::wrong_value())
-                }
+                ReadValue::Pairs { .. }
+                | ReadValue::Usage(_)
+                | ReadValue::Remainders(_)
+                | ReadValue::Reply(_)
+                | ReadValue::Refused(_) => Err(codes::wrong_value()),
             },
             Ok(Err(error)) => Err(error.into()),
             Err(_) => Err(ApiError::new(

@@ -74,6 +74,7 @@ impl Machine {
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
+            Body::PurgeRemainders(purge) => self.purge_remainders(index, &purge, world)?,
             Body::UpdateCalls(_) | Body::ResolveCalls(_) | Body::PauseCalls(_) => self.on_calls(index, body, world)?,
             between @ (Body::PlanMigration(_)
             | Body::ImportRows(_)

@@ -32,6 +32,9 @@ impl Machine {
             self.follow_expiry_rules(index, world)?;
             self.set_configured_timers(index, world)?;
         }
+        if let Some(name) = self.catalog.upgrade(step.change).map(|it| it.application.clone()) {
+            self.remove_idle_stores(&name, &*world.txn)?;
+        }
         Ok(decision)
     }
 

@@ -40,6 +40,7 @@ impl Machine {
         let (Read::Get { application, .. }
         | Read::Scan { application, .. }
         | Read::Usage { application }
+        | Read::Remainders { application, .. }
         | Read::Query { application, .. }
         | Read::QueryWithRetainedTable { application, .. }) = read;
         let restored = self.catalog.with_retained_table(read);
@@ -80,12 +81,13 @@ impl Machine {
             Read::Get { .. }
             | Read::Scan { .. }
             | Read::Usage { .. }
+            | Read::Remainders { .. }
             | Read::Query { .. }
             | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
         };
         let context = CommandContext::reading(&tables, state, converter, self.time(), self.applied());
         let mut context = context.expiring_at(now);
-        let mut value = self.read_in(&mut context, application, read, applications);
+        let mut value = self.read_in(&mut context, application, read, state, applications);
         if context.has_skipped_too_much() {
             let reason = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
             value = Err(ReadError::Unavailable(reason.to_owned()));
@@ -102,6 +104,7 @@ impl Machine {
         context: &mut CommandContext<'_>,
         application: &str,
         read: &Read,
+        state: &dyn StateRead,
         applications: &mut dyn Applications,
     ) -> Result<ReadValue, ReadError> {
         let tables = context.tables();
@@ -125,6 +128,10 @@ impl Machine {
                 Ok(ReadValue::Pairs { pairs, more })
             }
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
+            Read::Remainders { request, .. } => {
+                let page = crate::tables::remainders::serve(&self.catalog, state, context, request);
+                Ok(ReadValue::Remainders(Box::new(page.map_err(read_misuse)?)))
+            }
             Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
                 let manifest = &tables.version.manifest;
                 if !manifest.queries.contains(query) {

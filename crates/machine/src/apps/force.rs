@@ -77,7 +77,7 @@ fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Sha
             continue;
         };
         let is_unread =
-            |shape: &&Shape| **shape != reads && catalog.converter(version, None, table, **shape, reads).is_none();
+            |shape: &&Shape| **shape != reads && catalog.route(version, None, table, **shape, reads).is_none();
         if let Some(shape) = shapes.iter().find(is_unread) {
             let reason = format!(
                 "table {table} may contain rows of shape {shape}, but version {} reads shape {reads}, and no \

@@ -1,9 +1,9 @@
 //! Garbage collection of versions that can no longer be called, and of unused modules.
 //!
 //! A version is callable if it is active, if a running change may switch or revert to it, or if it is needed to convert
-//! a shape in which rows are still stored. Any other formerly active version is retired by a log entry. From then on,
-//! no node needs its code or uses it to read rows, unless it becomes active again. Its manifest remains in the catalog
-//! or the archive.
+//! a shape in which rows or remainders are still stored. Any other formerly active version is retired by a log entry.
+//! From then on, no node needs its code or uses it to read rows, unless it becomes active again. Its manifest remains
+//! in the catalog or the archive.
 //!
 //! Replay still works across retirements. It starts from a snapshot, which contains the modules that existed at its
 //! index, and later modules are in the log after it.
@@ -32,17 +32,33 @@ impl Catalog {
         let readers: Vec<&ApplicationVersion> = callable.iter().filter_map(version).collect();
         for reader in &readers {
             for table in &reader.manifest.tables {
-                let shapes = self.shapes_stored(name, &table.name, candidate);
-                for shape in shapes.into_iter().filter(|shape| *shape != table.shape) {
-                    // Rows are read both by the active version and by a candidate that is tested before its switch.
-                    let converters = [None, candidate]
-                        .map(|candidate| self.converter(reader, candidate, &table.name, shape, table.shape));
-                    let found = converters.into_iter().flatten();
-                    callable.extend(found.map(|version| version.manifest.version));
+                let mut shapes = self.shapes_stored(name, &table.name, candidate);
+                let remainders = self.shapes_of_remainders(name, &table.name);
+                shapes.extend(&remainders);
+                for to in remainders.into_iter().chain([table.shape]) {
+                    for from in shapes.iter().filter(|shape| **shape != to) {
+                        // Rows are read both by the active version and by a candidate that is tested before its switch.
+                        let routes = [None, candidate].map(|it| self.route(reader, it, &table.name, *from, to));
+                        let found = routes.into_iter().flatten().flatten();
+                        callable.extend(found.map(|(version, _)| version.manifest.version));
+                    }
                 }
             }
         }
+        callable.extend(self.stores(name).iter().filter_map(|store| Some(store.moves()?.to)));
         callable
+    }
+
+    /// Returns the shapes to which a table's rows are converted in order to maintain their remainders.
+    fn shapes_of_remainders(&self, name: &str, table: &str) -> BTreeSet<Shape> {
+        let stores = self.stores(name).iter();
+        let moves = stores
+            .clone()
+            .filter_map(|store| store.moves())
+            .flat_map(|it| &it.moves);
+        let sources = moves.filter(|one| one.spec.from == table).map(|one| one.from_shape);
+        let shapes = stores.filter(|it| it.table == table).filter_map(|it| it.shape());
+        shapes.chain(sources).collect()
     }
 
     /// Returns the next version to retire, if any.

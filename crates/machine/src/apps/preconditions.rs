@@ -513,8 +513,13 @@ pub(super) fn unconverted_shape<'p>(
             .map(|spec| spec.shape)
             .chain(archived.map(|(shape, _)| shape))
             .collect();
+        // A shape that the active version does not know is that of a reverted version. Its rows are converted to the
+        // active version's shape first.
+        let active = active_manifest(catalog, plan).and_then(|active| active.table(&table.name));
+        let active = active.filter(|_| catalog.has(Feature::ConversionRoutes));
         if let Some(shape) = written
             .into_iter()
+            .filter(|shape| active.is_none_or(|active| active.shape == *shape || active.converts.contains(shape)))
             .find(|shape| *shape != table.shape && !table.converts.contains(shape))
         {
             return Some((table, shape));

@@ -100,9 +100,10 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    /// Drops the application's indexes and closes its feeds before any row is deleted. They would be inconsistent if
-    /// the application were reinstalled before the purge completes.
+    /// Drops the application's indexes and remainders, and closes its feeds, before any row is deleted. They would be
+    /// inconsistent if the application were reinstalled before the purge completes.
     fn drop_indexes_and_feeds(&mut self, name: &str) {
+        crate::tables::remainders::stores::discard(self.catalog_mut(), name, &|_| true);
         let is_indexed = |indexes: &crate::Indexes| !indexes.stored.is_empty();
         if self.catalog.indexes.get(name).is_some_and(is_indexed)
             && let Some(indexes) = self.catalog_mut().indexes.get_mut(name)

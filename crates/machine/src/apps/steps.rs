@@ -8,6 +8,7 @@ use super::{conversion, gc, report};
 use crate::change::lifecycle;
 use crate::tables::indexes;
 use crate::tables::moves::partial;
+use crate::tables::remainders::stores;
 use crate::{
     AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
     TimeMs, Trigger, Upgrade, Version, refused,
@@ -74,7 +75,10 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     catalog.absent.remove(&id);
     indexes::settle(catalog, name, time, table_next);
     if ends_here {
+        stores::close_shapes(catalog, &upgrade_of(catalog, id)?);
         conversion::begin(catalog, time, name, *from);
+    } else {
+        stores::open_shapes(catalog, name);
     }
     Ok(ChangeEventKind::Switched {
         to: *to,
@@ -161,6 +165,7 @@ pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Res
         application.reversible = None;
     }
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
+    stores::close_shapes(catalog, &upgrade);
     conversion::begin(catalog, time, name, upgrade.from);
     Ok(ChangeEventKind::Finalized { to: upgrade.to })
 }

@@ -83,8 +83,9 @@ impl Machine {
         let contracts = contracts
             .filter(|(version, contract)| contract.has_casts() && !self.catalog.is_retired(name, **version))
             .map(|(_, contract)| contract);
-        let moves = self.catalog.moving(name);
-        let moves = moves.and_then(|moving| self.catalog.contract(name, moving.to));
+        let reverted = self.catalog.stores(name).iter().filter_map(|store| store.moves());
+        let moves = self.catalog.moving(name).into_iter().chain(reverted);
+        let moves = moves.filter_map(|moving| self.catalog.contract(name, moving.to));
         for transform in contracts
             .chain(moves)
             .filter_map(|contract| self.catalog.transform_of(contract))
@@ -310,6 +311,9 @@ impl Machine {
         }
         if indexing.calls {
             self.calls = crate::calls::model::State::load(&*txn)?.into();
+        }
+        if indexing.has_emptied_store {
+            self.remove_idle_stores(&tables.version.manifest.application, &*txn)?;
         }
         self.record_violations(&tables.version.manifest.application, *indexing);
         Ok(())

@@ -13,6 +13,10 @@ pub struct Row {
 }
 
 impl Row {
+    pub(crate) fn new(shape: Shape, document: Bytes) -> Row {
+        Row { shape, document }
+    }
+
     /// Creates a row of one of the host's own tables, whose documents have no shape.
     pub(crate) fn system(document: impl Into<Bytes>) -> Row {
         let (shape, document) = (Shape(0), document.into());

@@ -230,6 +230,7 @@ fields!(Catalog {
     replications: [Migrations],
     origins: [Migrations],
     lineage: [Migrations],
+    remainders: [RetainedTables],
 });
 
 fields!(ClusterCatalog {

@@ -8,6 +8,7 @@ use super::Pending;
 use crate::calls::model::rows::{ListRequest, Page};
 use crate::migration::model::journal::{PageRequest, SourcePage};
 use crate::migration::model::topics::{TopicPage, TopicPageRequest};
+use crate::tables::model::remainders::listing;
 use crate::{Catalog, ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
 
 /// A read request.
@@ -42,6 +43,12 @@ pub enum Read {
     Usage {
         /// The application's name.
         application: String,
+    },
+    /// The values that conversions and moves have retained. The caller must check the permissions for their tables.
+    Remainders {
+        /// The application's name.
+        application: String,
+        request: listing::Request,
     },
     /// A query that runs application code.
     Query {
@@ -96,6 +103,8 @@ pub enum ReadValue {
     },
     /// The command counts, by command and version.
     Usage(Vec<Usage>),
+    /// The result of [`Read::Remainders`].
+    Remainders(Box<listing::Page>),
     /// The application's reply to a query.
     Reply(Bytes),
     /// The application's refusal of a query.

@@ -1,8 +1,9 @@
-//! Secondary indexes, table migrations, change feeds and timers.
+//! Secondary indexes, table migrations, remainders, change feeds and timers.
 
 pub(crate) mod batch;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod model;
 pub(crate) mod moves;
+pub mod remainders;
 pub(crate) mod timers;

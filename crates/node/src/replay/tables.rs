@@ -152,9 +152,13 @@ fn as_stored(row: Option<Row>) -> RowRead {
 fn row_read(value: Result<ReadValue, ReadError>) -> Result<RowRead, Error> {
     match value {
         Ok(ReadValue::Document(document)) => Ok(document.map_or(RowRead::Absent, RowRead::Document)),
-        Ok(ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_)) => {
-            Ok(RowRead::Absent)
-        }
+        Ok(
+            ReadValue::Pairs { .. }
+            | ReadValue::Usage(_)
+            | ReadValue::Remainders(_)
+            | ReadValue::Reply(_)
+            | ReadValue::Refused(_),
+        ) => Ok(RowRead::Absent),
         Err(ReadError::Failed(failure)) => Ok(RowRead::Failed(failure)),
         Err(error) => Err(Error::unreadable(error)),
     }

@@ -35,6 +35,7 @@ mod migrations;
 mod moves;
 mod preview;
 mod rehearsal;
+mod remainders;
 mod removal;
 mod replication;
 mod retained_tables;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::next_batch;
-use crate::command::context::{CommandContext, Indexing, Tables};
+use crate::command::context::{CommandContext, Indexing, RowId, Tables};
 use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::effects::Effects;
@@ -72,6 +72,9 @@ impl Machine {
             }
             self.position.digest.chain(&compared.to_bytes());
         }
+        if !more {
+            self.remove_idle_stores(name, &*world.txn)?;
+        }
         Ok(Decision::Done { index })
     }
 
@@ -95,24 +98,16 @@ impl Machine {
             }
             converted.examined += 1;
             converted.last = Some(key.clone());
-            if row.shape == convert.to {
-                continue;
-            }
-
-            match context.convert(
-                tables.version,
-                &convert.table,
-                &key,
-                &row.document,
-                row.shape,
-                convert.to,
-            ) {
-                Ok(document) => {
-                    bytes += document.len();
-                    let row = Row {
-                        shape: convert.to,
-                        document,
-                    };
+            let at = RowId::new(&convert.table, id, &key);
+            let is_current = row.shape == convert.to;
+            // A row that is already converted can still have a remainder that the finalization has discarded.
+            let row = context
+                .in_shape(at, &row, convert.to)
+                .map(|it| Row::new(convert.to, it));
+            match row.and_then(|row| context.rebase(at, &row, None).map(|()| row)) {
+                Ok(_) if is_current => {}
+                Ok(row) => {
+                    bytes += row.document.len();
                     context.reindex_row(id, &key, &row)?;
                     converted.rows.push((key, row));
                 }

@@ -61,6 +61,7 @@ pub fn verify_rows(
             table: &table.name,
             old,
             new: table.shape,
+            has_routes: catalog.has(crate::Feature::ConversionRoutes),
         };
         let mut failure = None;
         state.scan(*table_id, &[], None, false, &mut |key, row| {
@@ -104,6 +105,7 @@ struct RoundTrip<'a> {
     /// The table's shape in the active version, if that version declares the table.
     old: Option<Shape>,
     new: Shape,
+    has_routes: bool,
 }
 
 /// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
@@ -120,6 +122,7 @@ fn check_round_trip<'a>(
         table,
         old,
         new,
+        has_routes,
     } = round_trip;
     // The document as the active version reads it now must be computed without the upcoming version's code. The round
     // trip may use that code in both directions, as it would after the switch.
@@ -127,8 +130,10 @@ fn check_round_trip<'a>(
         if from == to {
             Ok(Bytes::copy_from_slice(document))
         } else {
-            let version = by.converter(reader.version, table, from, to);
-            context.convert_by(version, table, key, document, from, to)
+            match by.converter(reader.version, table, from, to) {
+                None if has_routes => context.convert(reader.version, table, key, document, from, to),
+                version => context.convert_by(version, table, key, document, from, to),
+            }
         }
     };
     let mut all = || -> Result<Option<(Bytes, Bytes)>, Misuse> {

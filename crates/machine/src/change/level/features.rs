@@ -146,6 +146,16 @@ features! {
     TieredStorage 3 "all streams and topics must fit on each node's disk";
     /// Applications can call other systems over HTTP.
     Calls 3 "applications cannot call other systems";
+    /// The host retains the values that a conversion or a move loses, and restores them in the other direction.
+    Remainders 4
+        "a revert loses the values that the other version cannot represent, and a move deletes the rows that it does \
+         not take";
+    /// Rows are converted through intermediate shapes, so a version need not know the shapes of reverted versions.
+    ConversionRoutes 4 "every version must convert the shapes of all reverted versions";
+    /// A timer whose payload cannot be parsed is retained as a failed timer.
+    MalformedTimers 4 "a timer is deleted if the active version cannot parse its payload";
+    /// A call whose result the active version cannot handle waits for a version that can.
+    HeldCalls 4 "after a revert, calls are sent although no version can handle their results";
 }
 
 #[cfg(test)]

@@ -109,6 +109,9 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
     if !had_tables && catalog.has(Feature::KeptTables) {
         catalog.find_retained_tables();
     }
+    for name in catalog.applications.keys().cloned().collect::<Vec<_>>() {
+        crate::tables::remainders::stores::open_shapes(catalog, &name);
+    }
     let what = ChangeEventKind::LevelRaised {
         level,
         from_index: index.next(),

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::CommandContext;
 use super::expiry::expiry_time;
+use super::{CommandContext, RowId};
 use crate::tables::model::indexes::bounds::position_of;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{Cause, Feature, Misuse, Row, TableId, TimeMs, limits};
@@ -226,7 +226,8 @@ impl CommandContext<'_> {
         let mut has_deleted = false;
         for (table, key) in rows {
             if self.is_expired(table, &key)? {
-                self.effects.writes.insert(table, &key, None);
+                let name = self.tables.name(table).unwrap_or_default();
+                self.write_row(RowId::new(name, table, &key), None, None)?;
                 self.clear_expiry(table, &key)?;
                 self.record_write(table, &key);
                 has_deleted = true;

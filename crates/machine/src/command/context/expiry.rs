@@ -83,7 +83,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Copies a row's expiry time to the corresponding row in the other table of a move.
+    /// Copies a row's expiry time to the corresponding row in the other table of a move that began below level 4.
     pub(super) fn copy_expiry(
         &mut self,
         one: &StoredMove,
@@ -111,7 +111,7 @@ impl CommandContext<'_> {
         Ok(timer.and_then(|timer| expiry_time(&timer.document)))
     }
 
-    fn put_expiry(&mut self, table: TableId, key: &[u8], at: Option<TimeMs>) -> Result<(), Misuse> {
+    pub(super) fn put_expiry(&mut self, table: TableId, key: &[u8], at: Option<TimeMs>) -> Result<(), Misuse> {
         let owner = timers::owner_of_rows(self.application(), table);
         let stamped = at.filter(|_| has_holds(self.tables.catalog, self.application()));
         let stamp = stamped.map_or_else(Vec::new, |at| holds::stamp(at.max(self.time), self.index));

@@ -7,6 +7,7 @@ pub(crate) mod expiry;
 mod import;
 mod indexes;
 mod moves;
+mod remainders;
 mod replicated;
 pub(crate) mod timer_version;
 mod timers;
@@ -30,6 +31,7 @@ use expired::ExpiryClock;
 pub(crate) use expiry::expiry_time;
 pub(crate) use indexes::Indexing;
 pub(crate) use moves::DirectedMove;
+pub(crate) use remainders::RowId;
 
 /// An application's tables as seen by one version, normally the active one.
 pub(crate) struct Tables<'a> {
@@ -252,24 +254,37 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Returns a row's document, converted to `shape` if necessary.
-    fn in_shape(&mut self, table: &str, key: &[u8], row: &Row, shape: Shape) -> Result<Bytes, Misuse> {
+    #[inline]
+    pub(crate) fn in_shape(&mut self, at: RowId<'_>, row: &Row, shape: Shape) -> Result<Bytes, Misuse> {
         if row.shape == shape {
             return Ok(row.document.clone());
         }
-        self.convert(self.tables.version, table, key, &row.document, row.shape, shape)
+        self.read_as(self.tables.version, at, row, shape)
     }
 
-    /// Converts a document between two shapes, with the converter that `reader` would use.
+    /// Converts a document between two shapes, with the converter that `reader` would use. For a stored row, use
+    /// [`CommandContext::read_as`], which also restores its remainder.
     pub(crate) fn convert(
         &mut self,
         reader: &'a ApplicationVersion,
         table: &str,
         key: &[u8],
         document: &[u8],
-        from: Shape,
+        mut from: Shape,
         to: Shape,
     ) -> Result<Bytes, Misuse> {
-        let version = self.tables.converter(reader, table, from, to);
+        let tables = self.tables;
+        let version = tables.converter(reader, table, from, to);
+        if version.is_none()
+            && let Some(route) = tables.catalog.route(reader, tables.candidate, table, from, to)
+        {
+            let mut document = Bytes::copy_from_slice(document);
+            for (version, next) in route {
+                document = self.convert_by(Some(version), table, key, &document, from, next)?;
+                from = next;
+            }
+            return Ok(document);
+        }
         self.convert_by(version, table, key, document, from, to)
     }
 
@@ -330,29 +345,24 @@ impl<'a> CommandContext<'a> {
     }
 
     /// While an upgrade can be reverted, rejects a write that cannot be converted back to the previous version's shape.
-    fn require_revertible(
-        &mut self,
-        table: &str,
-        id: TableId,
-        key: &[u8],
-        document: &[u8],
-        shape: Shape,
-    ) -> Result<(), Misuse> {
+    /// Returns the converted row, if a conversion was necessary.
+    fn require_revertible(&mut self, at: RowId<'_>, document: &[u8], shape: Shape) -> Result<Option<Row>, Misuse> {
         let Some(reader) = self.tables.before else {
-            return Ok(());
+            return Ok(None);
         };
-        let Some(before) = reader.manifest.table(table) else {
-            return Ok(());
+        let Some(before) = reader.manifest.table(at.table) else {
+            return Ok(None);
         };
-        let same_table = self.tables.ids.get(table) == Some(&id);
+        let same_table = self.tables.ids.get(at.table) == Some(&at.id);
         // Moved rows are converted back by their move instead.
-        let has_moved = self.tables.moving().is_some_and(|moving| moving.is_target(id));
+        let has_moved = self.tables.moving().is_some_and(|moving| moving.is_target(at.id));
         if before.shape == shape || !same_table || has_moved {
-            return Ok(());
+            return Ok(None);
         }
         // Test the conversion with the same code that would read the row after a revert.
-        self.convert(reader, table, key, document, shape, before.shape)
-            .map(drop)
+        let document = self.convert(reader, at.table, at.key, document, shape, before.shape)?;
+        let shape = before.shape;
+        Ok(Some(Row { shape, document }))
     }
 
     #[inline]
@@ -411,7 +421,7 @@ impl<'a> CommandContext<'a> {
                 more = true;
                 break;
             }
-            let document = self.in_shape(table, &key, &row, shape)?;
+            let document = self.in_shape(RowId::new(table, id, &key), &row, shape)?;
             bytes += key.len() + document.len();
             pairs.push((key, document));
         }
@@ -494,7 +504,7 @@ impl Context for CommandContext<'_> {
             return Ok(None);
         }
         match self.row(id, key)? {
-            Some(row) if !self.is_expired(id, key)? => self.in_shape(table, key, &row, shape).map(Some),
+            Some(row) if !self.is_expired(id, key)? => self.in_shape(RowId::new(table, id, key), &row, shape).map(Some),
             Some(_) | None => Ok(None),
         }
     }
@@ -519,12 +529,13 @@ impl Context for CommandContext<'_> {
             return Err(Misuse::Failed(Oversize::Document { bytes }.failure()));
         }
         self.charge(key.len() + document.len())?;
-        self.require_revertible(table, id, key, document, shape)?;
+        let at = RowId::new(table, id, key);
+        let reverted = self.require_revertible(at, document, shape)?;
         let row = Row {
             shape,
             document: Bytes::copy_from_slice(document),
         };
-        self.effects.writes.insert(id, key, Some(row));
+        self.write_row(at, Some(row), reverted.as_ref())?;
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
             self.clear_expiry(id, key)?;
             self.record_write(id, key);
@@ -547,7 +558,7 @@ impl Context for CommandContext<'_> {
         if key.len() > limits::KEY_BYTES_MAX {
             return Ok(());
         }
-        self.effects.writes.insert(id, key, None);
+        self.write_row(RowId::new(table, id, key), None, None)?;
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
             self.clear_expiry(id, key)?;
             self.record_write(id, key);

@@ -12,6 +12,7 @@ use crate::migration::model::journal::ControlJournal;
 use crate::migration::model::lineage::LineageStep;
 use crate::migration::model::replication::Replicate;
 use crate::migration::model::topics::MigrateTopics;
+use crate::tables::model::remainders::PurgeRemainders;
 use crate::tiering::model as tiering;
 use crate::{
     AssignVerification, Attributed, ChangeAccess, ChangeAdmission, ChangeRevocation, ChangeSetting, ControlConversion,
@@ -242,6 +243,8 @@ kinds! {
     69 ResolveCalls(body: calls::Resolve) [Clients, Since(Feature::Calls)];
     /// Pauses or resumes calls.
     70 PauseCalls(body: calls::Pause) [Clients, MayUseReserve, Since(Feature::Calls)];
+    /// Discards the values of reverted versions, or displaced values.
+    71 PurgeRemainders(body: PurgeRemainders) [MayUseReserve, Since(Feature::Remainders)];
 }
 
 impl Body {

@@ -147,8 +147,18 @@ pub(crate) fn one_of_each() -> Vec<Body> {
         of_admission_and_backups(node),
         of_tiering(node),
         of_calls(),
+        of_remainders(),
     ]
     .concat()
+}
+
+fn of_remainders() -> Vec<Body> {
+    vec![Body::PurgeRemainders(crate::remainders::PurgeRemainders {
+        application: "ledger".into(),
+        table: Some("accounts".into()),
+        reverted: true,
+        displaced: false,
+    })]
 }
 
 fn of_tiering(node: NodeId) -> Vec<Body> {

@@ -33,6 +33,7 @@ impl Body {
             Body::RemoveApplication(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeApplication(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeTable(requested) => Action::with(Right::Change, &requested.application),
+            Body::PurgeRemainders(request) => Action::with(Right::Change, &request.application),
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
             Body::ResolveCalls(request) => Action::with(Right::Change, &request.application),
             Body::ControlConversion(requested) => Action::with(Right::Change, &requested.application),

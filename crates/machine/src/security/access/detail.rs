@@ -17,6 +17,7 @@ impl Body {
             Body::RemoveApplication(requested) => requested.application.clone(),
             Body::PurgeApplication(requested) => requested.application.clone(),
             Body::PurgeTable(requested) => format!("{}.{}", requested.application, requested.table),
+            Body::PurgeRemainders(request) => describe_purge(request),
             Body::SwitchFeed(requested) => {
                 let on = if requested.on { "on" } else { "off" };
                 format!("{}.{} {on}", requested.application, requested.table)
@@ -136,4 +137,11 @@ impl ChangeAccess {
             ChangeAccess::Recover => "recover".to_owned(),
         }
     }
+}
+
+fn describe_purge(request: &crate::remainders::PurgeRemainders) -> String {
+    let table = request.table.as_deref().unwrap_or("*");
+    let reverted = if request.reverted { " reverted" } else { "" };
+    let displaced = if request.displaced { " displaced" } else { "" };
+    format!("{}.{table}{reverted}{displaced}", request.application)
 }

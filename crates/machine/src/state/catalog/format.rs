@@ -104,6 +104,7 @@ const PARTS: &[Part] = &[
     field!(cluster.scram_sha512),
     contract_field!(endpoints),
     field!(cluster.calls),
+    field!(remainders),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

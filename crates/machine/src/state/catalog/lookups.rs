@@ -2,6 +2,7 @@
 
 use super::{ApplicationVersion, Catalog};
 use crate::security::model::access::DOCUMENTS_ABOUT;
+use crate::tables::model::remainders::Store;
 use crate::{
     Action, Caller, Contract, DOCUMENTS, Feature, Right, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM, TableId,
     Version,
@@ -71,6 +72,13 @@ impl Catalog {
                         || (spec.shape == to && spec.converts.contains(&from))
                 })
             })
+    }
+
+    /// Returns the stores of an application's remainders.
+    #[must_use]
+    #[inline]
+    pub fn stores(&self, application: &str) -> &[Store] {
+        self.remainders.get(application).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the id of a retained table.

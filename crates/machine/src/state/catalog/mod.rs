@@ -8,6 +8,7 @@ mod changes;
 mod format;
 pub(crate) mod history;
 mod lookups;
+mod routes;
 mod section;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use crate::migration::model::journal::{Journal, journal_of};
 use crate::migration::model::lineage::Lineage;
 use crate::migration::model::replication::{Origin, Replication};
 use crate::migration::model::topics::TopicCopies;
+use crate::tables::model::remainders::Store;
 use crate::tables::model::timers::failed_timers_of;
 use crate::{
     AUDIT_STREAM, Access, Admission, ArchiveSummary, Cause, Certificates, Change, ChangeId, ClusterId, Code, Contract,
@@ -91,6 +93,8 @@ pub struct Catalog {
     pub lineage: Section<Lineage>,
     /// The plain topics that were copied from other clusters, and the state of the last topic migration.
     pub topic_copies: Section<TopicCopies>,
+    /// The stores of remainders, by application, in ascending order of their ids.
+    pub remainders: Section<BTreeMap<String, Vec<Store>>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.
@@ -250,7 +254,8 @@ impl Catalog {
         let before = upgrades.flat_map(|(_, _, upgrade)| upgrade.tables_before.values());
         let retained = self.retained_tables.get(name).into_iter().flat_map(BTreeMap::values);
         let named = now.chain(before).chain(retained).copied();
-        named.chain(self.tables_of_indexes(name)).collect()
+        let stores = self.stores(name).iter().map(|store| store.id);
+        named.chain(self.tables_of_indexes(name)).chain(stores).collect()
     }
 
     /// Returns whether a table is retained for another version, and is not declared by the active one.

@@ -8,6 +8,7 @@ use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
 use crate::tables::batch::next_rows;
+use crate::tables::model::timers::next_due;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
     Stop, StoredIndex, TableId, TimeMs, limits, refused,
@@ -115,6 +116,7 @@ impl Machine {
             }
             indexed += 1;
             let listed = context.index_row(fill.index, stored, key, Some(row));
+            let listed = listed.and_then(|()| context.displace_duplicates());
             match listed.and_then(|()| context.sample_duplicate(fill.index, stored, key)) {
                 Ok(()) => {}
                 // In a rescan, a row that cannot be converted keeps its entry.
@@ -156,6 +158,9 @@ impl Machine {
             .writes
             .take(|table, key, row| replace_row(digest, world.txn, table, key, row))?;
         if let Some(indexing) = indexing {
+            if indexing.timers {
+                self.timer_next = next_due(&*world.txn)?;
+            }
             self.record_violations(name, *indexing);
         }
         Ok(())
@@ -223,6 +228,7 @@ impl Machine {
                 indexes.dropped.remove(id);
             }
             indexes.retain(|_, indexes| !indexes.stored.is_empty() || !indexes.dropped.is_empty());
+            self.remove_idle_stores(application, &*world.txn)?;
         }
         Ok(Decision::Done { index })
     }

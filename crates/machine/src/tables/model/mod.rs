@@ -1,7 +1,8 @@
-//! The stored types and row encodings of indexes, table migrations, feeds and timers.
+//! The stored types and row encodings of indexes, table migrations, remainders, feeds and timers.
 
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod json;
 pub(crate) mod moves;
+pub(crate) mod remainders;
 pub(crate) mod timers;

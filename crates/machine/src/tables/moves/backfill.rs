@@ -3,10 +3,12 @@
 use crate::command::context::{CommandContext, DirectedMove, Tables};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
-use crate::tables::batch::{Prefetched, next_rows};
+use crate::tables::batch::{Prefetched, RowBatch, next_rows};
+use crate::tables::model::remainders::rows::RECORD;
+use crate::tables::remainders::{Contents, stores};
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, Stop, StoredMove,
-    refused,
+    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, StateError,
+    StateRead, Stop, StoredMove, refused,
 };
 
 /// Returns the next backfill batch for an application's moves, of at most `rows` rows, if one is due.
@@ -47,6 +49,22 @@ fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
     (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { pending: ahead })
 }
 
+/// Returns the next groups to restore to a move's target table, if this is the last move into that table.
+fn next_groups(
+    catalog: &Catalog,
+    state: &dyn StateRead,
+    fill: &FillTable,
+    one: &StoredMove,
+) -> Result<RowBatch, StateError> {
+    let moves = catalog.moving(&fill.application).into_iter().flat_map(|it| &it.moves);
+    let is_last = moves.filter(|it| it.to == one.to && it.done.is_none()).count() == 1;
+    let store = (catalog.stores(&fill.application).iter()).find(|store| is_last && store.target() == Some(one.to));
+    let Some((store, Contents::Moved { restored, .. })) = store.map(|store| (store.id, &store.contents)) else {
+        return Ok(RowBatch::default());
+    };
+    next_rows(state, store, (&restored[..]).max(&[RECORD]), fill.rows)
+}
+
 impl Machine {
     /// Moves the next batch of a table's rows. Refuses a batch that is not the one due.
     pub(crate) fn fill_table(
@@ -67,6 +85,8 @@ impl Machine {
             return Ok(refused("no_filling", reason));
         };
         let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
+        let groups = (!found.more).then(|| next_groups(&catalog, &*world.txn, fill, one));
+        let groups = groups.transpose()?.unwrap_or_default();
         let time = self.position.time;
         let state = Prefetched {
             state: &*world.txn,
@@ -85,7 +105,8 @@ impl Machine {
         } else {
             context.propagate_rows(directed, keys)
         };
-        match visited {
+        let mut keys = groups.rows.iter().map(|(key, _)| key);
+        match visited.and_then(|()| keys.try_for_each(|key| context.restore_orphan(directed, key))) {
             Ok(()) => {}
             Err(Misuse::Stop(stop)) => return Err(stop),
             // A row that cannot be moved is recorded with the move, so this error is unexpected.
@@ -94,13 +115,16 @@ impl Machine {
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
         self.commit_indexing(name, indexing, effects, world)?;
+        if let Some((last, _)) = groups.rows.last() {
+            stores::advance(self.catalog_mut(), name, one.to, last);
+        }
         let moving = self.catalog_mut().moving_mut(name);
         if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
             one.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {
                 one.reached = last.clone();
             }
-            one.done = (!found.more).then_some(time);
+            one.done = (!found.more && !groups.more).then_some(time);
             // Nodes compare the progress of the backfill, but not the human-readable samples.
             let mut compared = one.clone();
             compared.samples.clear();

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::remainders::stores;
 use crate::{
     ApplicationVersion, Catalog, ChangeId, Feature, RunningMoves, Shape, Stage, StoredMove, TableId, TableMove, TimeMs,
     Version, limits,
@@ -127,6 +128,7 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
         paused: false,
         rate: limits::CONVERSION_RATE_DEFAULT,
     };
+    stores::open_moves(catalog, name, &moving);
     catalog.moves.entry(name.to_owned()).or_default().running = Some(moving);
 }
 
@@ -149,6 +151,8 @@ fn set_direction(catalog: &mut Catalog, name: &str, switched: bool) {
         (one.clashes, one.failed) = (0, 0);
         one.samples.clear();
     }
+    let moving = moving.clone();
+    stores::switch_moves(catalog, name, &moving);
 }
 
 fn end(catalog: &mut Catalog, name: &str) {
@@ -175,4 +179,5 @@ fn end(catalog: &mut Catalog, name: &str) {
     }
     catalog.feeds.retain(|_, feeds| !feeds.is_empty());
     catalog.indexes.entry(name.to_owned()).or_default().dropped.extend(left);
+    stores::close_moves(catalog, name, &moving, is_final);
 }

@@ -1,4 +1,4 @@
-//! Warnings about splits whose partial rows the cluster has not tracked since the switch.
+//! Warnings about changes whose partial rows or remainders the cluster has not tracked since the switch.
 //!
 //! Apply cannot change at earlier levels, so these warnings are derived from the catalog and never stored.
 
@@ -20,7 +20,7 @@ impl Catalog {
         let Some(moving) = self.moving(application).filter(|moving| moving.change == id) else {
             return Vec::new();
         };
-        if self.has_tracked_partial_rows_since(change.switch_index) {
+        if self.has_had_since(Feature::PartialRows, change.switch_index) {
             return Vec::new();
         }
         let mut parts = BTreeMap::<&str, Vec<&str>>::new();
@@ -41,16 +41,27 @@ impl Catalog {
         parts.into_iter().map(describe).collect()
     }
 
-    /// Returns whether the cluster has tracked partial rows ever since the entry `switch`, which is `None` for a change
-    /// that has not taken effect yet.
-    fn has_tracked_partial_rows_since(&self, switch: Option<Index>) -> bool {
-        if !self.has(Feature::PartialRows) {
+    /// Returns whether the cluster retains the remainders of every write that the new version of an open change makes.
+    #[must_use]
+    pub fn retains_remainders(&self, id: ChangeId) -> bool {
+        let Some((_, change, upgrade)) = self.upgrade_record(id) else {
+            return false;
+        };
+        let has_stores = (self.stores(&upgrade.application).iter()).any(|store| store.target().is_some());
+        self.has_had_since(Feature::Remainders, change.switch_index)
+            && (has_stores || self.moving(&upgrade.application).is_none())
+    }
+
+    /// Returns whether the cluster has had a feature ever since the entry `switch`, which is `None` for a change that
+    /// has not taken effect yet.
+    fn has_had_since(&self, feature: Feature, switch: Option<Index>) -> bool {
+        if !self.has(feature) {
             return false;
         }
         let Some(switch) = switch else { return true };
         let ended_earlier =
             |change: &Change| change.stage.is_final() && change.history.last().is_some_and(|last| last.index <= switch);
-        let level = Feature::PartialRows.level();
+        let level = feature.level();
         match self.raises().find(|(_, raise)| raise.from < level && level <= raise.to) {
             Some((raise, _)) => ended_earlier(raise),
             // The record of the level raise is no longer retained. Finished changes are discarded oldest first, so if a

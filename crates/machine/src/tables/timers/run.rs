@@ -51,6 +51,16 @@ impl Machine {
             return self.postpone(timer, &document, world);
         }
         if let Some(table) = ending {
+            let is_target = self
+                .catalog
+                .stores(application)
+                .iter()
+                .any(|it| it.target() == Some(table));
+            if is_target && self.catalog.moving(application).is_some_and(|moving| !moving.switched) {
+                // A restored row can expire without its source row. It is deleted after the switch.
+                return self.postpone(timer, &document, world);
+            }
+            self.expire_remainder(index, application, table, key, world)?;
             let has_failed = self.delete_expired_row(index, position, application, table, key, world)?;
             if has_failed && self.catalog.has(Feature::HiddenExpiredRows) {
                 // Without its timer, the expired row would be visible again.

@@ -1,13 +1,14 @@
 //! Maintenance and scans of secondary indexes within a command.
 
+mod restored;
 mod unique;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::CommandContext;
-use super::moves::PartChange;
+use super::moves::{PartChange, Propagation};
+use super::{CommandContext, RowId};
 use crate::outcome::failure::Oversize;
 use crate::tables::model::indexes::bounds::{position_of, range};
 use crate::tables::model::indexes::listing::{Listing, ViolationDelta};
@@ -44,6 +45,11 @@ pub(crate) struct Indexing {
     pub(crate) calls: bool,
     /// Tables in which the command has set an expiry time.
     pub(crate) expiring: BTreeSet<TableId>,
+    pub(super) propagation: Propagation,
+    /// Pairs of rows that have had the same value in a unique index of the upcoming version, with the index's id.
+    pending_duplicates: Vec<(TableId, [Bytes; 2])>,
+    /// Whether the last record of a store of remainders was deleted.
+    pub(crate) has_emptied_store: bool,
 }
 
 /// An index that a scan has requested by name.
@@ -78,6 +84,7 @@ impl<'a> CommandContext<'a> {
     pub(crate) fn index(&mut self, outcome: &mut CallOutcome) {
         if self.indexing.is_some() && matches!(outcome, CallOutcome::Done(_)) {
             let done = self.index_writes(true).and_then(|()| self.propagate());
+            let done = done.and_then(|()| self.displace_duplicates());
             match done.and_then(|()| self.duplicate()) {
                 Ok(None) => {}
                 Ok(Some(reason)) => *outcome = CallOutcome::Refused(reason),
@@ -268,7 +275,7 @@ impl<'a> CommandContext<'a> {
         } else {
             let table = index.spec.table.as_str();
             let reader = self.reader_of(table, index.shape).unwrap_or(self.tables.version);
-            match self.convert(reader, table, key, &row.document, row.shape, index.shape) {
+            match self.read_as(reader, RowId::new(table, index.rows_of, key), row, index.shape) {
                 Ok(document) => self.listing_of(index, &document),
                 Err(misuse) => return self.unlisted(index, misuse),
             }
@@ -432,7 +439,7 @@ impl<'a> CommandContext<'a> {
             let Some(row) = self.row(resolved.rows_of, &key)? else {
                 continue;
             };
-            let document = self.in_shape(resolved.table, &key, &row, resolved.shape)?;
+            let document = self.in_shape(RowId::new(resolved.table, resolved.rows_of, &key), &row, resolved.shape)?;
             bytes += position.len() + document.len();
             pairs.push((position, document));
         }

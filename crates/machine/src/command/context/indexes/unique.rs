@@ -76,6 +76,13 @@ impl CommandContext<'_> {
                 let indexing = self.indexing.get_or_insert_default();
                 indexing.conflicts.push((index.rows_of, like.clone()));
             }
+            if index.pending_change.is_some() && !self.stores().is_empty() {
+                let rows = [Bytes::copy_from_slice(key), like.clone()];
+                self.indexing
+                    .get_or_insert_default()
+                    .pending_duplicates
+                    .push((id, rows));
+            }
             let sample = |like| RowViolation {
                 key: Bytes::copy_from_slice(key),
                 duplicate_of: Some(like),

@@ -1,17 +1,25 @@
 //! Table moves within a command. Written rows are propagated forward to the tables of an upcoming version, or back to
 //! the tables of the previous version.
 
+mod capture;
+mod expiry;
+mod groups;
 mod partial;
+mod restore;
+mod reverse;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{CommandContext, NoContext, Tables};
+use super::{CommandContext, NoContext, RowId, Tables};
 use crate::outcome::failure::UnmovedRow;
 use crate::tables::model::indexes::listing::ViolationDelta;
 use crate::tables::model::json::{self, quoted};
 use crate::tables::model::moves::Side;
 use crate::tables::model::moves::fields::{NotAnObject, with_fields_of};
 use crate::tables::model::moves::links::{self, Pair};
+use crate::tables::model::remainders::rows::Source;
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Cause, Direction, Failure, Misuse, MoveProgram, Row,
     RowViolation, RunningMoves, Shape, StoredMove, TRANSFORM, TableId, TransformError, TransformFailure, Trap,
@@ -19,6 +27,19 @@ use crate::{
 };
 
 pub(super) use partial::PartChange;
+
+/// The facts about a command's writes that moves need in order to maintain remainders.
+#[derive(Debug, Default)]
+pub(crate) struct Propagation {
+    /// Rows that the command has deleted, even if it has created them again.
+    deleted: BTreeSet<Source>,
+    /// Source rows whose groups the command has updated.
+    regrouped: BTreeSet<Source>,
+    /// Source rows to which writes were propagated back.
+    reached: BTreeSet<Source>,
+    /// The state of written target rows before the command, by move number and key.
+    previous: BTreeMap<(usize, Bytes), reverse::Previous>,
+}
 
 /// One move in one direction.
 #[derive(Clone, Copy)]
@@ -45,6 +66,43 @@ impl<'a> DirectedMove<'a> {
 
     fn with(self, number: usize) -> DirectedMove<'a> {
         DirectedMove { number, ..self }
+    }
+
+    fn all(moving: &'a RunningMoves, back: bool) -> impl Iterator<Item = DirectedMove<'a>> {
+        (0..moving.moves.len()).map(move |number| DirectedMove { moving, number, back })
+    }
+
+    /// Returns the moves that read the same table in this direction, including this one.
+    fn sharing_source(self) -> impl Iterator<Item = DirectedMove<'a>> {
+        DirectedMove::all(self.moving, self.back).filter(move |other| other.sides().0.id == self.sides().0.id)
+    }
+
+    /// Returns the moves that write the same table in this direction, including this one.
+    fn sharing_target(self) -> impl Iterator<Item = DirectedMove<'a>> {
+        DirectedMove::all(self.moving, self.back).filter(move |other| other.sides().1.id == self.sides().1.id)
+    }
+
+    fn is_first_of_source(self) -> bool {
+        self.sharing_source().all(|other| other.number >= self.number)
+    }
+
+    /// Returns whether no other move contributes to the target rows.
+    fn is_alone(self) -> bool {
+        self.sharing_target().count() == 1
+    }
+
+    fn source<'k>(self, key: &'k [u8]) -> RowId<'k>
+    where
+        'a: 'k,
+    {
+        RowId::new(self.sides().0.name, self.sides().0.id, key)
+    }
+
+    fn target<'k>(self, key: &'k [u8]) -> RowId<'k>
+    where
+        'a: 'k,
+    {
+        RowId::new(self.sides().1.name, self.sides().1.id, key)
     }
 
     fn failed(self, key: &[u8], why: TransformFailure) -> Misuse {
@@ -93,6 +151,9 @@ impl<'a> CommandContext<'a> {
         moved.sort_unstable();
         moved.dedup();
         let back = self.tables.propagates_back(moving);
+        if back {
+            self.record_previous(moving, &moved)?;
+        }
         for (table, key) in &moved {
             for number in 0..moving.moves.len() {
                 let directed = DirectedMove { moving, number, back };
@@ -105,7 +166,7 @@ impl<'a> CommandContext<'a> {
         let delta = self.indexing.iter().flat_map(|indexing| &indexing.moves);
         let clash = delta.into_iter().find(|(_, delta)| back && delta.duplicates > 0);
         let Some((number, delta)) = clash else {
-            return Ok(());
+            return self.capture_groups(moving, &moved);
         };
         let sample = delta.samples.first();
         let key = sample.map(|sample| sample.key.clone()).unwrap_or_default();
@@ -155,11 +216,32 @@ impl<'a> CommandContext<'a> {
 
     fn try_propagate(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
         let document = self.document_at(directed, !directed.back, self.tables.version, key)?;
-        if !directed.stored_move().is_linked {
-            return self.put_moved(directed, key, document, key);
+        let exists = document.is_some();
+        let place = if directed.stored_move().is_linked {
+            self.relink(directed, key, document.as_ref())?
+        } else {
+            Some(Bytes::copy_from_slice(key))
+        };
+        if let Some(place) = &place {
+            self.put_moved(directed, key, document, place)?;
         }
-        let place = match &document {
-            Some(document) => self.target_key(directed, key, document)?,
+        match place {
+            place if exists && !directed.back => self.require_taken(directed, key, place.as_deref()),
+            None if exists => self.displace_unlinked(directed, key),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Links a row to its target key, and returns that key. Removes the row from its earlier target key.
+    fn relink(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: Option<&Bytes>,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let place = match document {
+            Some(document) if directed.back => self.original_key(directed, key, document)?,
+            Some(document) => self.restored_key(directed, key, document)?,
             None => None,
         };
         let before = self.linked_key(directed, key)?;
@@ -180,10 +262,7 @@ impl<'a> CommandContext<'a> {
                 self.link(directed, key, place, true);
             }
         }
-        match place {
-            Some(place) => self.put_moved(directed, key, document, &place),
-            None => Ok(()),
-        }
+        Ok(place)
     }
 
     /// Removes a row from its target key `place`.
@@ -233,7 +312,7 @@ impl<'a> CommandContext<'a> {
             ));
         }
         self.record_part(directed, key, place, document.is_some())?;
-        let (_, target) = directed.sides();
+        self.record_reached(directed, key, place)?;
         // The reader is the version that owns the target table.
         let reader = self
             .tables
@@ -241,34 +320,81 @@ impl<'a> CommandContext<'a> {
             .filter(|_| directed.back)
             .unwrap_or(self.tables.version);
         let existing = self.document_at(directed, directed.back, reader, place)?;
-        let sources = directed.moving.moves.iter().map(|one| one.sides(directed.back).1.id);
-        let is_alone = sources.filter(|id| *id == target.id).count() == 1;
-        let document = match &directed.direction().document {
-            None => document,
-            // No other move contributes to the target row.
-            Some(_) if document.is_none() && is_alone => None,
-            Some(program) => self.target_document(directed, program, key, document.as_deref(), existing.as_deref())?,
-        };
-        if document == existing {
+        self.require_listed_fields(directed, key, document.as_deref())?;
+        let mut document = self.moved_document(directed, key, document, existing.as_deref())?;
+        if !directed.back {
+            document = self.restored_document(directed, key, place, document)?;
+        }
+        if document != existing || self.previous(directed, key).is_some() {
+            if let Some(document) = document
+                .as_ref()
+                .filter(|document| document.len() > limits::DOCUMENT_BYTES_MAX)
+            {
+                let bytes = document.len() as u64;
+                return Err(directed.failed(key, TransformFailure::TooLarge { bytes }));
+            }
+            self.effects.bytes += place.len() + document.as_ref().map_or(0, Bytes::len);
+            let document = match document {
+                Some(document) if directed.back => {
+                    let document = self.in_later_shape(directed, place, document, false)?;
+                    self.with_old_values(directed, key, place, document, existing.as_deref())?
+                }
+                document => document,
+            };
+            self.write_target(directed, place, document)?;
+        }
+        if self.group_store(directed).is_none() {
             return self.copy_expiry(directed.stored_move(), directed.back, key, place);
         }
-        if let Some(document) = document
-            .as_ref()
-            .filter(|document| document.len() > limits::DOCUMENT_BYTES_MAX)
-        {
-            let bytes = document.len() as u64;
-            return Err(directed.failed(key, TransformFailure::TooLarge { bytes }));
-        }
-        self.effects.bytes += place.len() + document.as_ref().map_or(0, Bytes::len);
-        let document = match document {
-            Some(document) if directed.back => Some(self.in_later_shape(directed, place, document, false)?),
-            document => document,
-        };
-        let shape = target.shape;
-        let row = document.map(|document| Row { shape, document });
-        self.effects.writes.insert(target.id, place, row);
+        self.move_displaced(directed, key, place)?;
+        self.derive_expiry(directed, place)
+    }
+
+    fn write_target(
+        &mut self,
+        directed: DirectedMove<'a>,
+        place: &[u8],
+        document: Option<Bytes>,
+    ) -> Result<(), Misuse> {
+        let (_, target) = directed.sides();
+        let row = document.map(|document| Row::new(target.shape, document));
+        self.write_row(directed.target(place), row, None)?;
         self.record_indexed(target.id, place);
-        self.copy_expiry(directed.stored_move(), directed.back, key, place)
+        Ok(())
+    }
+
+    /// Returns the target document after a move has contributed `document`, which is `None` for a deleted row.
+    fn moved_document(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: Option<Bytes>,
+        existing: Option<&[u8]>,
+    ) -> Result<Option<Bytes>, Misuse> {
+        match &directed.direction().document {
+            None => Ok(document),
+            Some(_) if document.is_none() && directed.is_alone() => Ok(None),
+            Some(program) => self.target_document(directed, program, key, document.as_deref(), existing),
+        }
+    }
+
+    /// Rejects a document with a field that no move lists, unless the field is retained as a remainder.
+    fn require_listed_fields(
+        &self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: Option<&[u8]>,
+    ) -> Result<(), Misuse> {
+        if directed.back && self.group_store(directed).is_some() {
+            return Ok(());
+        }
+        let dropped = directed.moving.dropped_field(directed.number, directed.back, document);
+        let Some(field) = dropped.map_err(|reason| directed.failed_with(key, reason.to_string()))? else {
+            return Ok(());
+        };
+        let reason =
+            format!("no move takes along its field {field}: name it under `fields`, or make the document by a program");
+        Err(directed.failed_with(key, reason))
     }
 
     /// Reads a row from the source or target table of a move, in that table's shape. A row of the previous version's
@@ -285,11 +411,7 @@ impl<'a> CommandContext<'a> {
         let Some(row) = self.row(side.id, key)? else {
             return Ok(None);
         };
-        let document = if row.shape == side.shape {
-            row.document
-        } else {
-            self.convert(reader, side.name, key, &row.document, row.shape, side.shape)?
-        };
+        let document = self.read_as(reader, RowId::new(side.name, side.id, key), &row, side.shape)?;
         if is_before {
             self.in_later_shape(directed, key, document, true).map(Some)
         } else {
@@ -361,13 +483,6 @@ impl<'a> CommandContext<'a> {
         };
         let is_part = matches!(program, MoveProgram::Pick { .. });
         let failed = |reason: NotAnObject| directed.failed_with(key, reason.to_string());
-        let dropped = directed.moving.dropped_field(directed.number, directed.back, document);
-        if let Some(field) = dropped.map_err(failed)? {
-            let reason = format!(
-                "no move takes along its field {field}: name it under `fields`, or make the document by a program"
-            );
-            return Err(directed.failed_with(key, reason));
-        }
         let created = with_fields_of(base, from, fields, is_part).map_err(failed)?;
         let is_nothing = created == b"{}" && (base.is_none() || is_part);
         Ok((!is_nothing).then(|| created.into()))

@@ -14,6 +14,7 @@ const BY_OLD: u8 = 1;
 const BY_NEW: u8 = 2;
 const FAILED: u8 = 3;
 const PARTIAL: u8 = 4;
+const EXPIRY_CONFLICT: u8 = 5;
 
 /// A link between a source row and the target row that the move `number` produced from it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +74,11 @@ pub(crate) fn failed(number: usize, key: &[u8]) -> Vec<u8> {
 /// Returns the key that marks a row of the original table as missing the part that move `number` holds.
 pub(crate) fn partial(number: usize, key: &[u8]) -> Vec<u8> {
     [&[PARTIAL, number_of(number)], key].concat()
+}
+
+/// Returns the key that marks a target row whose parts have different expiry times.
+pub(crate) fn expiry_conflict(number: usize, key: &[u8]) -> Vec<u8> {
+    [&[EXPIRY_CONFLICT, number_of(number)], key].concat()
 }
 
 fn of_old(number: usize, old: &[u8]) -> Vec<u8> {

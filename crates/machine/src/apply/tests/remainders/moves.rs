@@ -1,0 +1,219 @@
+//! Changes of keys, splits and merges.
+
+use super::*;
+
+/// Returns a shop whose programs each return the document's field of their own name.
+fn shop(tables: &[&str]) -> Shop {
+    let program = Rc::new(|name: &str, input: Value| input["document"][name].clone());
+    Shop::new(LEVEL_MAX, &layout(tables, &[]).tables, Rc::new(|_, _, _| None), program)
+}
+
+fn layout(tables: &[&str], moves: &[TableMove]) -> Layout {
+    Layout::new(
+        &tables.iter().map(|name| table(name, 1, &[])).collect::<Vec<_>>(),
+        moves,
+    )
+}
+
+fn rekeyed() -> Layout {
+    layout(
+        &["users"],
+        &[table_move("users", "users", programs("uuid", ""), programs("id", ""))],
+    )
+}
+
+fn part(from: &str, to: &str, program: MoveProgram) -> TableMove {
+    let direction = Direction {
+        key: None,
+        document: Some(program),
+    };
+    table_move(from, to, direction.clone(), direction)
+}
+
+fn pick(field: &str) -> MoveProgram {
+    MoveProgram::Pick {
+        fields: vec![field.into()],
+    }
+}
+
+fn merged() -> Layout {
+    layout(
+        &["users"],
+        &[
+            part("users", "users", pick("/name")),
+            part("codes", "users", pick("/code")),
+        ],
+    )
+}
+
+fn split() -> Layout {
+    let rest = MoveProgram::Keep {
+        fields: vec!["/code".into()],
+    };
+    layout(
+        &["users", "codes"],
+        &[part("users", "users", rest), part("users", "codes", pick("/code"))],
+    )
+}
+
+/// Returns the number of rows that block the switch, and the key of the first.
+fn blocking(shop: &mut Shop) -> (u64, Bytes) {
+    match &shop.blockers()[..] {
+        [BlockerKind::Moved { pending }] => (pending.failed, pending.first.clone().unwrap().key),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn rows_without_a_key_block_until_approved() {
+    let mut shop = shop(&["users"]);
+    shop.write(json!([["users", "1", {"uuid": "u1"}], ["users", "2", {}]]));
+    shop.plan(&rekeyed());
+    assert_eq!(blocking(&mut shop), (1, "2".into()));
+    shop.write(json!([["users", "2", {"uuid": "u2"}], ["users", "3", {}]]));
+    assert_eq!(blocking(&mut shop), (1, "3".into()));
+    shop.step(Step::Approve);
+    shop.step(Step::Switch);
+    assert_eq!(shop.dropped("users"), ["3={}"]);
+}
+
+#[test]
+fn null_key_routes_rows_between_moves() {
+    let mut shop = shop(&["users"]);
+    shop.write(json!([["users", "1", {"eu": "a"}], ["users", "2", {"us": "b"}]]));
+    let moves = ["eu", "us"].map(|to| table_move("users", to, programs(to, ""), programs("id", "")));
+    let routed = layout(&["eu", "us"], &moves);
+    shop.upgrade(&routed);
+    shop.put("us", "c", json!({"id": "3", "eu": "c"}));
+    let rows = [shop.rows("eu"), shop.rows("us")];
+    shop.revert();
+    shop.upgrade(&routed);
+    assert_eq!([shop.rows("eu"), shop.rows("us")], rows);
+}
+
+#[test]
+fn rows_retain_their_keys_in_both_layouts() {
+    let mut shop = shop(&["users"]);
+    shop.put("users", "1", json!({"uuid": "u1"}));
+    shop.upgrade(&rekeyed());
+    shop.write(
+        json!([["users", "u1", {"uuid": "u1", "n": 1}], ["users", "u2", {"n": 2}], ["users", "u3", {"id": "3"}]]),
+    );
+    let mut rows = shop.rows("users");
+    shop.revert();
+    assert_eq!(
+        shop.rows("users"),
+        json!({"1": {"uuid": "u1", "n": 1}, "3": {"id": "3"}})
+    );
+    rows["u3"]["n"] = json!(3);
+    shop.put("users", "3", rows["u3"].clone());
+    shop.upgrade(&rekeyed());
+    assert_eq!(shop.rows("users"), rows);
+    shop.put("users", "u2", Value::Null);
+    shop.revert();
+    shop.upgrade(&rekeyed());
+    assert_eq!(shop.rows("users").get("u2"), None);
+}
+
+#[test]
+fn later_row_displaces_a_row_without_source() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&rekeyed());
+    shop.put("users", "u1", json!({"n": 1}));
+    shop.revert();
+    shop.put("users", "1", json!({"uuid": "u1"}));
+    shop.upgrade(&rekeyed());
+    shop.step(Step::Finalize);
+    assert_eq!(shop.rows("users"), json!({"u1": {"uuid": "u1"}}));
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"u1={"n":1}"#]);
+}
+
+#[test]
+fn rows_without_source_still_expire() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&rekeyed());
+    for (key, at) in [("early", 10_000), ("middle", 20_000), ("late", 30_000)] {
+        shop.write(json!([["users", key, {"name": key}], ["/until/users", key, at]]));
+    }
+    shop.revert();
+    shop.run_timers(10_000);
+    assert!(!shop.stores_text("early"));
+    shop.plan(&rekeyed());
+    shop.settle();
+    shop.run_timers(20_000);
+    shop.step(Step::Switch);
+    assert_eq!(shop.rows("users"), json!({"late": {"name": "late"}}));
+    shop.run_timers(30_000);
+    assert_eq!(shop.rows("users"), json!({}));
+}
+
+#[test]
+fn different_expiry_times_block_a_merge() {
+    let mut shop = shop(&["users", "codes"]);
+    for (key, at) in [("ada", 10_000), ("bob", 20_000)] {
+        shop.write(json!([["users", key, {"name": key}], ["codes", key, {"code": 1}], ["/until/codes", key, at]]));
+    }
+    shop.plan(&merged());
+    assert_eq!(blocking(&mut shop), (2, "ada".into()));
+    shop.run_timers(10_000);
+    assert_eq!(blocking(&mut shop), (1, "bob".into()));
+    shop.step(Step::Approve);
+    shop.step(Step::Switch);
+    shop.run_timers(20_000);
+    assert_eq!(
+        shop.rows("users"),
+        json!({"ada": {"name": "ada"}, "bob": {"name": "bob", "code": 1}})
+    );
+}
+
+#[test]
+fn merged_expiry_applies_to_every_part() {
+    let mut shop = shop(&["users", "codes"]);
+    shop.write(json!([["users", "bob", {"name": "guest"}], ["/until/users", "bob", 10_000]]));
+    shop.upgrade(&merged());
+    shop.put("users", "bob", json!({"name": "Bob"}));
+    shop.write(json!([["users", "ada", {"name": "Ada", "code": 1}], ["/until/users", "ada", 10_000]]));
+    shop.revert();
+    shop.run_timers(10_000);
+    assert_eq!(
+        [shop.rows("users"), shop.rows("codes")],
+        [json!({"bob": {"name": "Bob"}}), json!({})]
+    );
+}
+
+#[test]
+fn unlisted_field_of_merged_row_survives() {
+    let mut shop = shop(&["users", "codes"]);
+    shop.upgrade(&merged());
+    shop.write(json!([["users", "ada", {"name": "Ada", "age": 36}], ["users", "bob", {"age": 1}]]));
+    shop.revert();
+    shop.put("codes", "ada", json!({"code": 1}));
+    shop.upgrade(&merged());
+    assert_eq!(
+        shop.rows("users"),
+        json!({"ada": {"name": "Ada", "age": 36, "code": 1}, "bob": {"age": 1}})
+    );
+}
+
+#[test]
+fn deleted_parts_stay_deleted() {
+    let mut shop = shop(&["users"]);
+    for key in ["ada", "bob", "eve"] {
+        shop.put("users", key, json!({"name": key, "code": 1}));
+    }
+    shop.upgrade(&split());
+    shop.write(json!([
+        ["users", "ada", null],
+        ["codes", "bob", null],
+        ["/until/codes", "eve", 10_000]
+    ]));
+    let users = shop.rows("users");
+    shop.step(Step::Approve);
+    shop.revert();
+    shop.run_timers(10_000);
+    shop.upgrade(&split());
+    assert_eq!(
+        [shop.rows("users"), shop.rows("codes")],
+        [users, json!({"ada": {"code": 1}})]
+    );
+}

@@ -1,0 +1,99 @@
+//! Records the groups of the rows that the new version has written. See `groups.rs`.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use crate::command::context::CommandContext;
+use crate::command::context::remainders::attempt;
+use crate::tables::model::remainders::patch::{self, Item};
+use crate::tables::model::remainders::rows::{Expiry, Group, Source};
+use crate::{Misuse, RunningMoves};
+
+impl<'a> CommandContext<'a> {
+    /// Replaces the groups of the target rows `written`, and of all target rows that share a source row with them. All
+    /// writes must have been propagated back.
+    pub(super) fn capture_groups(&mut self, moving: &'a RunningMoves, written: &[Source]) -> Result<(), Misuse> {
+        let propagation = self.indexing.as_mut().map(|it| std::mem::take(&mut it.propagation));
+        if !moving.switched || self.stores().is_empty() {
+            return Ok(());
+        }
+        let mut targets: BTreeSet<Source> = written.iter().cloned().collect();
+        for (table, key) in propagation.unwrap_or_default().reached {
+            for directed in DirectedMove::all(moving, false).filter(|one| one.stored_move().from == table) {
+                let place = self.reset_group(directed, &key)?;
+                targets.extend(place.map(|place| (directed.stored_move().to, place)));
+            }
+        }
+        for (table, place) in targets {
+            if let Some(directed) = DirectedMove::all(moving, false).find(|one| one.stored_move().to == table) {
+                self.capture_group(directed, place)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the group of a source row, and returns the key of its target row. If it has none although the move would
+    /// create one, records the absence.
+    fn reset_group(&mut self, directed: DirectedMove<'a>, key: &Bytes) -> Result<Option<Bytes>, Misuse> {
+        let (one, Some(store)) = (directed.stored_move(), self.group_store(directed)) else {
+            return Ok(None);
+        };
+        if let Some(group) = self.group_of(store, one.from, key)? {
+            self.remove_group(store, &group)?;
+        }
+        if !one.is_linked {
+            return Ok(Some(key.clone()));
+        }
+        let place = self.linked_key(directed, key)?;
+        let sources = vec![(one.from, key.clone())];
+        if place.is_none()
+            && let Some(key) = self.derived_key(directed, key)?
+            && attempt(self.derived_document(directed, &sources))?.flatten().is_some()
+        {
+            let items = vec![Item::whole(None)];
+            self.insert_group(
+                store,
+                &Group {
+                    key,
+                    sources,
+                    items,
+                    ..Group::default()
+                },
+            )?;
+        }
+        Ok(place)
+    }
+
+    fn capture_group(&mut self, directed: DirectedMove<'a>, place: Bytes) -> Result<(), Misuse> {
+        let (table, Some(store)) = (directed.stored_move().to, self.group_store(directed)) else {
+            return Ok(());
+        };
+        if let Some(group) = self.group_at(directed, &place)? {
+            self.remove_group(store, &group)?;
+        }
+        let sources = self.sources_of(directed, &place)?;
+        let actual = self.row(table, &place)?.map(|row| row.document);
+        let derived = attempt(self.derived_document(directed, &sources))?.flatten();
+        let mut is_pinned = false;
+        for one in directed.sharing_target().filter(|one| one.stored_move().is_linked) {
+            if let Some((_, key)) = sources.iter().find(|(table, _)| *table == one.stored_move().from) {
+                is_pinned |= self.derived_key(one, key)?.as_ref() != Some(&place);
+            }
+        }
+        let expiry = Expiry {
+            actual: self.expiry_of(table, &place)?,
+            derived: self.derived_expiry(directed, &sources)?,
+        };
+        let group = Group {
+            key: place,
+            is_pinned,
+            sources,
+            items: patch::difference(actual.as_deref(), derived.as_deref()),
+            expiry: (actual.is_some() && expiry.actual != expiry.derived).then_some(expiry),
+            is_rewritten: false,
+        };
+        self.insert_group(store, &group)
+    }
+}

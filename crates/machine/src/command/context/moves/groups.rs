@@ -1,0 +1,246 @@
+//! Groups: the remainders of a move's target rows, stored under their source rows.
+//!
+//! A revert deletes the target tables. Each write of the new version therefore records what the moves could not derive
+//! from the source rows (`capture.rs`), and the next upgrade applies that again (`restore.rs`). This file stores the
+//! groups, and updates them when the old version writes a source row.
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use crate::command::context::remainders::attempt;
+use crate::command::context::{CommandContext, RowId};
+use crate::tables::model::remainders::rows::{Group, Source};
+use crate::tables::model::remainders::{Store, patch};
+use crate::tables::model::timers::owner_of_rows;
+use crate::{Misuse, Row, TableId};
+
+/// A group, and the results of its moves before one of its source rows is written.
+pub(crate) struct PendingGroup<'a> {
+    store: &'a Store,
+    directed: DirectedMove<'a>,
+    group: Group,
+    /// The derived document, or `None` if a program fails.
+    document: Option<Option<Bytes>>,
+    key: Option<Bytes>,
+}
+
+impl<'a> CommandContext<'a> {
+    /// Returns the store of a running move's target table. A move that began below level 4 has none.
+    pub(super) fn group_store(&self, directed: DirectedMove<'_>) -> Option<&'a Store> {
+        let target = Some(directed.stored_move().to);
+        self.stores().iter().find(|store| store.target() == target)
+    }
+
+    /// Returns the group that has the given source row.
+    pub(super) fn group_of(&self, store: &Store, table: TableId, key: &[u8]) -> Result<Option<Group>, Misuse> {
+        if !self.has_records(store)? {
+            return Ok(None);
+        }
+        match self.row(store.id, &Group::alias_key(table, key))? {
+            Some(alias) => self.record(store, &alias.document),
+            None => self.record(store, &Group::source_key(table, key)),
+        }
+    }
+
+    /// Returns the group of the target row `place`.
+    pub(super) fn group_at(&self, directed: DirectedMove<'a>, place: &[u8]) -> Result<Option<Group>, Misuse> {
+        let Some(store) = self.group_store(directed) else {
+            return Ok(None);
+        };
+        if !self.has_records(store)? {
+            return Ok(None);
+        }
+        for (table, key) in self.sources_of(directed, place)? {
+            if let Some(group) = self.group_of(store, table, &key)? {
+                return Ok(Some(group));
+            }
+        }
+        self.record(store, &Group::orphan_key(place))
+    }
+
+    pub(super) fn insert_group(&mut self, store: &Store, group: &Group) -> Result<(), Misuse> {
+        if group.is_empty() {
+            return Ok(());
+        }
+        self.write_group(store, group, true)
+    }
+
+    pub(super) fn remove_group(&mut self, store: &Store, group: &Group) -> Result<(), Misuse> {
+        self.write_group(store, group, false)
+    }
+
+    fn write_group(&mut self, store: &Store, group: &Group, is_present: bool) -> Result<(), Misuse> {
+        let key = group.record_key();
+        for (table, source) in group.sources.iter().skip(1) {
+            let alias = is_present.then(|| Row::system(key.clone()));
+            (self.effects.writes).insert(store.id, &Group::alias_key(*table, source), alias);
+        }
+        if let Some(at) = group.expiry.and_then(|expiry| expiry.actual) {
+            let owner = owner_of_rows(self.application(), store.id);
+            self.put_timer(&owner, &key, is_present.then_some((at, &[][..])))?;
+        }
+        self.put_record(store, &key, is_present.then_some(group))
+    }
+
+    /// Deletes the values of the group under `key`, whose own expiry time has passed.
+    pub(crate) fn expire_group(&mut self, store: &'a Store, key: &[u8]) -> Result<(), Misuse> {
+        let Some(mut group) = self.record::<Group>(store, key)? else {
+            return Ok(());
+        };
+        if !self.any_exists(&group.sources)? {
+            return self.remove_group(store, &group);
+        }
+        // The expiry time remains, because the row would otherwise be derived again as a permanent row.
+        let derived = match store.moves().and_then(|moves| DirectedMove::all(moves, false).next()) {
+            Some(directed) => self.derived_expiry(directed, &group.sources)?,
+            None => None,
+        };
+        if group.expiry.is_some_and(|expiry| expiry.derived == derived) {
+            group.items.clear();
+        }
+        self.put_record(store, key, Some(&group))
+    }
+
+    pub(super) fn any_exists(&self, rows: &[Source]) -> Result<bool, Misuse> {
+        for (table, key) in rows {
+            if self.row(*table, key)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the rows from which the row `place` is derived in this direction, at most one per move. The rows of
+    /// moves that do not change keys are included even if they do not exist.
+    pub(super) fn sources_of(&self, directed: DirectedMove<'a>, place: &[u8]) -> Result<Vec<Source>, Misuse> {
+        let mut sources = Vec::new();
+        for one in directed.sharing_target() {
+            let key = if one.stored_move().is_linked {
+                self.linked_key(DirectedMove { back: !one.back, ..one }, place)?
+            } else {
+                Some(Bytes::copy_from_slice(place))
+            };
+            sources.extend(key.map(|key| (one.sides().0.id, key)));
+        }
+        Ok(sources)
+    }
+
+    /// Returns the row that a move reads in this direction, in the shape that its programs expect.
+    pub(super) fn source_document(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        let reader = self.tables.before.filter(|_| !directed.back);
+        self.document_at(directed, !directed.back, reader.unwrap_or(self.tables.version), key)
+    }
+
+    /// Returns the document that moving `sources` into an empty table would give.
+    pub(super) fn derived_document(
+        &mut self,
+        directed: DirectedMove<'a>,
+        sources: &[Source],
+    ) -> Result<Option<Bytes>, Misuse> {
+        let mut derived = None;
+        for one in directed.sharing_target() {
+            if let Some((_, key)) = sources.iter().find(|(table, _)| *table == one.sides().0.id)
+                && let Some(document) = self.source_document(one, key)?
+            {
+                derived = self.moved_document(one, key, Some(document), derived.as_deref())?;
+            }
+        }
+        Ok(derived)
+    }
+
+    /// Returns the key that a move computes for a source row. Returns `None` if there is none, or if a program fails.
+    pub(super) fn derived_key(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        if directed.direction().key.is_none() {
+            return Ok(Some(Bytes::copy_from_slice(key)));
+        }
+        let Some(document) = attempt(self.source_document(directed, key))?.flatten() else {
+            return Ok(None);
+        };
+        Ok(attempt(self.target_key(directed, key, &document))?.flatten())
+    }
+
+    /// Evaluates the groups of a source row that is about to be written.
+    pub(in crate::command::context) fn groups_before_write(
+        &mut self,
+        at: RowId<'_>,
+    ) -> Result<Vec<PendingGroup<'a>>, Misuse> {
+        let mut pending = Vec::new();
+        for store in self.stores() {
+            let mut moves = store.moves().into_iter().flat_map(|it| DirectedMove::all(it, false));
+            let Some(directed) = moves.find(|one| one.stored_move().from == at.id) else {
+                continue;
+            };
+            // A write that is propagated back comes from the target table itself, whose groups are captured afterwards.
+            if store.target().is_some() && self.tables.name(at.id).is_none() {
+                continue;
+            }
+            if let Some(group) = self.group_of(store, at.id, at.key)? {
+                pending.push(PendingGroup {
+                    document: attempt(self.derived_document(directed, &group.sources))?,
+                    key: self.derived_key(directed, at.key)?,
+                    store,
+                    directed,
+                    group,
+                });
+            }
+        }
+        Ok(pending)
+    }
+
+    /// Displaces the values of a group that the write to its source row `at` has overwritten.
+    pub(in crate::command::context) fn update_group(
+        &mut self,
+        at: RowId<'_>,
+        pending: PendingGroup<'a>,
+    ) -> Result<(), Misuse> {
+        let PendingGroup {
+            store,
+            directed,
+            mut group,
+            ..
+        } = pending;
+        let source = (at.id, Bytes::copy_from_slice(at.key));
+        let indexing = self.indexing.get_or_insert_default();
+        indexing.propagation.regrouped.insert(source.clone());
+        self.remove_group(store, &group)?;
+        let exists = self.row(at.id, at.key)?.is_some();
+        let key = self.derived_key(directed, at.key)?;
+        let one = directed.stored_move();
+        if one.is_linked && (!exists || key != pending.key) {
+            match key.filter(|_| exists && group.sources.len() == 1 && !group.is_absent()) {
+                Some(key) => (group.key, group.is_pinned) = (key, false),
+                None => group.sources.retain(|other| *other != source),
+            }
+        } else if exists && one.is_linked && one.spec.is_whole() && group.is_absent() {
+            // The row belongs to another target table for as long as its key does not change.
+            return self.insert_group(store, &group);
+        }
+        let has_sources = self.any_exists(&group.sources)?;
+        let after = attempt(self.derived_document(directed, &group.sources))?;
+        let displaced = match pending.document.zip(after).filter(|_| has_sources) {
+            Some((before, after)) => rebase_group(&mut group, before, after),
+            None => std::mem::take(&mut group.items),
+        };
+        if exists {
+            self.displace(at, &store.table, store.version, &displaced)?;
+        }
+        if has_sources {
+            self.insert_group(store, &group)?;
+        }
+        Ok(())
+    }
+}
+
+/// Updates a group whose derived document changes from `before` to `after`. Returns the displaced values.
+pub(super) fn rebase_group(group: &mut Group, before: Option<Bytes>, after: Option<Bytes>) -> Vec<patch::Item> {
+    let mut displaced = Vec::new();
+    if patch::is_equal(before.as_deref(), after.as_deref()) {
+        return displaced;
+    }
+    let actual = patch::restore(before.clone(), &group.items, &mut displaced);
+    let split = patch::split(actual.as_deref(), before.as_deref(), after.as_deref());
+    displaced.extend(split.displaced);
+    // Writing a row replaces its expiry time.
+    (group.items, group.expiry, group.is_rewritten) = (split.kept, None, true);
+    displaced
+}

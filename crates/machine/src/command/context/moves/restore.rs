@@ -1,0 +1,183 @@
+//! Ensures that moving rows forward loses nothing: applies the groups of an earlier attempt (`groups.rs`), and reports
+//! the rows that no move takes.
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use super::groups::rebase_group;
+use crate::Misuse;
+use crate::command::context::CommandContext;
+use crate::command::context::remainders::attempt;
+use crate::tables::model::remainders::rows::Group;
+use crate::tables::model::remainders::{Store, patch};
+
+impl<'a> CommandContext<'a> {
+    fn source_group(&self, directed: DirectedMove<'a>, key: &[u8]) -> Result<Option<Group>, Misuse> {
+        let store = self.group_store(directed);
+        store.map_or(Ok(None), |store| self.group_of(store, directed.stored_move().from, key))
+    }
+
+    /// Returns a source row's key in the target table, which is the key that the new version has given it, if any.
+    pub(super) fn restored_key(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: &Bytes,
+    ) -> Result<Option<Bytes>, Misuse> {
+        match self.source_group(directed, key)? {
+            Some(group) if group.is_absent() => Ok(None),
+            Some(group) if group.is_pinned => Ok(Some(group.key)),
+            group => Ok(self.target_key(directed, key, document)?.or(group.map(|it| it.key))),
+        }
+    }
+
+    /// Returns the target row `place` with its group applied. `moved` is the result of moving the source row `key`.
+    pub(super) fn restored_document(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+        moved: Option<Bytes>,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let Some(store) = self.group_store(directed) else {
+            return Ok(moved);
+        };
+        let mut regrouped = self.indexing.iter().map(|it| &it.propagation.regrouped);
+        let had_group = regrouped.any(|it| it.contains(&(directed.stored_move().from, Bytes::copy_from_slice(key))));
+        let mut group = match self.group_at(directed, place)? {
+            Some(group) => group,
+            // `moved` can still contain values that the removed group had restored.
+            None if had_group => {
+                let sources = self.sources_of(directed, place)?;
+                return Ok(attempt(self.derived_document(directed, &sources))?.unwrap_or(moved));
+            }
+            None => return Ok(moved),
+        };
+        let mut displaced = self.join_sources(directed, store, place, &mut group)?;
+        let Some(derived) = attempt(self.derived_document(directed, &group.sources))? else {
+            return Ok(moved);
+        };
+        let restored = patch::restore(derived, &group.items, &mut displaced);
+        self.displace(directed.source(key), &store.table, store.version, &displaced)?;
+        Ok(restored)
+    }
+
+    /// Adds the source rows that the old version has created for a group's target row. Returns the displaced values.
+    fn join_sources(
+        &mut self,
+        directed: DirectedMove<'a>,
+        store: &Store,
+        place: &[u8],
+        group: &mut Group,
+    ) -> Result<Vec<patch::Item>, Misuse> {
+        let mut displaced = Vec::new();
+        let mut joined = self.sources_of(directed, place)?;
+        joined.retain(|(table, _)| group.sources.iter().all(|(known, _)| known != table));
+        // Two whole rows with the same target key are a conflict, which blocks the switch.
+        if directed.stored_move().spec.is_whole() {
+            joined.truncate(usize::from(group.sources.is_empty()));
+        }
+        if !group.sources.is_empty()
+            && let Some(orphan) = self.record::<Group>(store, &Group::orphan_key(place))?
+        {
+            self.remove_group(store, &orphan)?;
+            displaced.extend(orphan.items);
+        }
+        if joined.is_empty() {
+            return Ok(displaced);
+        }
+        for (table, key) in &joined {
+            if let Some(other) = self.group_of(store, *table, key)? {
+                self.remove_group(store, &other)?;
+                displaced.extend(other.items);
+            }
+        }
+        self.remove_group(store, group)?;
+        let before = attempt(self.derived_document(directed, &group.sources))?.flatten();
+        group.sources.extend(joined);
+        let after = attempt(self.derived_document(directed, &group.sources))?.flatten();
+        displaced.extend(rebase_group(group, before, after));
+        self.insert_group(store, group)?;
+        Ok(displaced)
+    }
+
+    /// Writes the target row of the group under `key` if it has no source row, through which a backfill would reach it.
+    pub(crate) fn restore_orphan(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        let store = self.group_store(directed);
+        let Some(group) = store.map_or(Ok(None), |store| self.record::<Group>(store, key))? else {
+            return Ok(());
+        };
+        if self.any_exists(&group.sources)? {
+            return Ok(());
+        }
+        // The old version may have created a row for the same key. Moving that row has then updated the group.
+        if self.row(directed.stored_move().to, &group.key)?.is_some() {
+            return Ok(());
+        }
+        // The next write to the row finds its group by the link, so a source that does not exist must not be recorded.
+        let mut orphan = group.clone();
+        orphan.sources = self.sources_of(directed, &group.key)?;
+        if let Some(store) = store.filter(|_| orphan != group) {
+            self.remove_group(store, &group)?;
+            self.insert_group(store, &orphan)?;
+        }
+        let document = patch::restore(None, &group.items, &mut Vec::new());
+        self.write_target(directed, &group.key, document)?;
+        self.derive_expiry(directed, &group.key)?;
+        self.index_writes(false)
+    }
+
+    /// Copies the displaced values of a source row to the first of its target rows.
+    pub(super) fn move_displaced(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+    ) -> Result<(), Misuse> {
+        if directed.back || self.row(directed.stored_move().to, place)?.is_none() {
+            return Ok(());
+        }
+        for earlier in directed.sharing_source().filter(|one| one.number < directed.number) {
+            let one = earlier.stored_move();
+            if !one.is_linked && self.row(one.to, key)?.is_some() {
+                return Ok(());
+            }
+        }
+        self.copy_displaced(directed.source(key), directed.target(place))
+    }
+
+    /// Fails if no move takes an existing source row. The first move from its table decides this for all of them,
+    /// because a null key or document can route a row to another move.
+    pub(super) fn require_taken(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: Option<&[u8]>,
+    ) -> Result<(), Misuse> {
+        if self.group_store(directed).is_none() || !directed.is_first_of_source() {
+            return Ok(());
+        }
+        if let Some(place) = place
+            && self.row(directed.stored_move().to, place)?.is_some()
+        {
+            return Ok(());
+        }
+        for one in directed.sharing_source() {
+            // A move that fails reports the row itself.
+            if attempt(self.takes(one, key))? != Some(false) {
+                return Ok(());
+            }
+        }
+        let what = if place.is_some() { "document" } else { "key" };
+        Err(directed.failed_with(key, format!("no move takes this row, because its new {what} is null")))
+    }
+
+    fn takes(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {
+        let Some(document) = self.source_document(directed, key)? else {
+            return Ok(false);
+        };
+        Ok(self.source_group(directed, key)?.is_some()
+            || (self.target_key(directed, key, &document)?.is_some()
+                && self.moved_document(directed, key, Some(document), None)?.is_some()))
+    }
+}

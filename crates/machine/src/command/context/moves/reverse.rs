@@ -1,0 +1,224 @@
+//! Ensures that propagating a write back loses nothing. The source rows still exist until the change is finalized, so
+//! they need no remainders: a write changes only those of their values whose reverse conversion it has changed.
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use crate::command::context::remainders::attempt;
+use crate::command::context::{CommandContext, RowId};
+use crate::tables::model::remainders::patch::{self, Item};
+use crate::tables::model::remainders::rows::Source;
+use crate::{Misuse, MoveProgram, RunningMoves, TableId};
+
+/// The state of a target row before the command.
+#[derive(Debug, Clone)]
+pub(super) struct Previous {
+    document: Option<Bytes>,
+    /// The key and the document of the linked source row.
+    origin: Option<(Bytes, Bytes)>,
+}
+
+impl<'a> CommandContext<'a> {
+    pub(in crate::command::context) fn record_deletion(&mut self, at: RowId<'_>) {
+        if self.tables.is_move_source(at.id) {
+            let deleted = &mut self.indexing.get_or_insert_default().propagation.deleted;
+            deleted.insert((at.id, Bytes::copy_from_slice(at.key)));
+        }
+    }
+
+    /// Returns whether the command has deleted a target row and created it again, which ends its old values.
+    fn is_recreated(&self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {
+        let table = directed.stored_move().to;
+        let mut deleted = self.indexing.iter().map(|it| &it.propagation.deleted);
+        let was_deleted = deleted.any(|it| !it.is_empty() && it.contains(&(table, Bytes::copy_from_slice(key))));
+        Ok(was_deleted && self.row(table, key)?.is_some())
+    }
+
+    /// Records the state of the written rows, before any write is propagated back.
+    pub(super) fn record_previous(&mut self, moving: &'a RunningMoves, written: &[Source]) -> Result<(), Misuse> {
+        for directed in DirectedMove::all(moving, true) {
+            let one = directed.stored_move();
+            let is_pick = matches!(one.spec.back.document, Some(MoveProgram::Pick { .. }));
+            let has_program = matches!(
+                one.spec.back.document,
+                Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. })
+            );
+            if self.group_store(directed).is_none() || !(one.is_linked || one.is_converted || has_program) {
+                continue;
+            }
+            for (_, key) in written.iter().filter(|(table, _)| *table == one.to) {
+                if self.is_recreated(directed, key)? && (directed.is_alone() || !is_pick) {
+                    continue;
+                }
+                let place = one.is_linked.then(|| self.linked_key(directed, key));
+                let origin = match place.transpose()?.flatten() {
+                    Some(place) => self.old_document(directed, &place)?.map(|old| (place, old)),
+                    None => None,
+                };
+                let document = self.state.get(one.to, key)?.map(|row| row.document);
+                let previous = &mut self.indexing.get_or_insert_default().propagation.previous;
+                previous.insert((directed.number, key.clone()), Previous { document, origin });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn previous(&self, directed: DirectedMove<'a>, key: &[u8]) -> Option<Previous> {
+        let previous = Some(&self.indexing.as_ref()?.propagation.previous).filter(|it| !it.is_empty())?;
+        previous.get(&(directed.number, Bytes::copy_from_slice(key))).cloned()
+    }
+
+    /// Returns a source row as the previous version reads it.
+    fn old_document(&mut self, directed: DirectedMove<'a>, place: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        let one = directed.stored_move();
+        let Some(row) = self.row(one.from, place)? else {
+            return Ok(None);
+        };
+        let reader = self.tables.before.unwrap_or(self.tables.version);
+        attempt(self.read_as(reader, directed.target(place), &row, one.from_shape))
+    }
+
+    /// Records that the target row `key` is being propagated back to the source row `place`.
+    pub(super) fn record_reached(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+    ) -> Result<(), Misuse> {
+        if !directed.back || self.group_store(directed).is_none() {
+            return Ok(());
+        }
+        let reached = &mut self.indexing.get_or_insert_default().propagation.reached;
+        reached.insert((directed.stored_move().from, Bytes::copy_from_slice(place)));
+        if directed.is_alone() && self.is_recreated(directed, key)? {
+            self.write_target(directed, place, None)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a target row's key in the source table. A row retains its original key, even if the reverse program
+    /// computes another one, until a write changes that program's result.
+    pub(super) fn original_key(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: &Bytes,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let place = self.target_key(directed, key, document)?;
+        if let Some(Previous {
+            document: Some(before),
+            origin,
+        }) = self.previous(directed, key)
+            && let original = origin.map(|(original, _)| original)
+            && original != place
+            && (original.is_some() || directed.stored_move().spec.is_whole())
+            && attempt(self.target_key(directed, key, &before))?.as_ref() == Some(&place)
+        {
+            return Ok(original);
+        }
+        Ok(place)
+    }
+
+    /// Returns the result of propagating `document` back, in the shape of the previous version.
+    fn reversed(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+        document: Option<Bytes>,
+        existing: Option<&[u8]>,
+    ) -> Result<Option<Bytes>, Misuse> {
+        match attempt(self.moved_document(directed, key, document, existing))?.flatten() {
+            Some(moved) => attempt(self.in_later_shape(directed, place, moved, false)),
+            None => Ok(None),
+        }
+    }
+
+    /// Adds the values that only the source row has to `after`, which is the result of propagating the target row `key`
+    /// back. `existing` is the source row as the programs see it.
+    pub(super) fn with_old_values(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+        after: Bytes,
+        existing: Option<&[u8]>,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let Some(Previous { document, origin }) = self.previous(directed, key) else {
+            return Ok(Some(after));
+        };
+        let one = directed.stored_move();
+        let is_update = document.is_some() && self.row(one.to, key)?.is_some();
+        let (actual, before) = match origin {
+            Some((original, actual)) if original != place => {
+                // The fields of other parts remain under the original key.
+                let others = attempt(self.in_later_shape(directed, &original, actual.clone(), true))?;
+                let existing = if directed.is_alone() {
+                    existing
+                } else {
+                    others.as_deref()
+                };
+                (
+                    Some(actual),
+                    self.reversed(directed, key, &original, document, existing)?,
+                )
+            }
+            None if one.is_linked => (
+                self.old_document(directed, place)?,
+                self.reversed(directed, key, place, None, existing)?,
+            ),
+            Some(_) | None => (
+                self.old_document(directed, place)?,
+                self.reversed(directed, key, place, document, existing)?,
+            ),
+        };
+        if actual.is_none() {
+            return Ok(Some(after));
+        }
+        let mut split = patch::split(actual.as_deref(), before.as_deref(), Some(&after));
+        let restored = patch::restore(Some(after), &split.kept, &mut split.displaced);
+        if is_update || directed.is_alone() {
+            self.displace_old(directed, directed.source(key), &split.displaced)?;
+            self.displace_old(directed, directed.target(place), &split.displaced)?;
+        }
+        Ok(restored)
+    }
+
+    /// Displaces the old values of a target row that no longer has a key in the source table.
+    pub(super) fn displace_unlinked(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        let Some(Previous {
+            document,
+            origin: Some((original, actual)),
+        }) = self.previous(directed, key)
+        else {
+            return Ok(());
+        };
+        let before = self.reversed(directed, key, &original, document, None)?;
+        let items = patch::difference(Some(&actual), before.as_deref());
+        self.displace_old(directed, directed.source(key), &items)
+    }
+
+    fn displace_old(&mut self, directed: DirectedMove<'a>, at: RowId<'_>, items: &[Item]) -> Result<(), Misuse> {
+        let version = self.tables.before.unwrap_or(self.tables.version).manifest.version;
+        self.displace(at, &directed.stored_move().spec.from, version, items)
+    }
+
+    /// Returns the values of a source row that cannot be derived from the target tables.
+    pub(crate) fn values_only_in_source(&mut self, table: TableId, key: &[u8]) -> Result<Vec<Item>, Misuse> {
+        let mut moves = self
+            .tables
+            .moving()
+            .into_iter()
+            .flat_map(|it| DirectedMove::all(it, true));
+        let Some(directed) = moves.find(|one| one.stored_move().from == table) else {
+            return Ok(Vec::new());
+        };
+        let parts = self.sources_of(directed, key)?;
+        let derived = match attempt(self.derived_document(directed, &parts))?.flatten() {
+            Some(derived) => attempt(self.in_later_shape(directed, key, derived, false))?,
+            None => None,
+        };
+        let actual = self.old_document(directed, key)?;
+        Ok(patch::difference(actual.as_deref(), derived.as_deref()))
+    }
+}

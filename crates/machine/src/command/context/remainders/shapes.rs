@@ -1,0 +1,324 @@
+//! Remainders of shape conversions.
+//!
+//! A row is stored in one shape. Its document in another shape is the conversion of the stored row, with that shape's
+//! remainder applied. Reads apply a remainder unconditionally, so it survives a corrected conversion. Each write decides
+//! which of its values are displaced.
+
+use bytes::Bytes;
+
+use super::{RowId, attempt};
+use crate::command::context::CommandContext;
+use crate::tables::model::remainders::Store;
+use crate::tables::model::remainders::patch::{self, Item};
+use crate::tables::model::remainders::rows::Remainder;
+use crate::{ApplicationVersion, Misuse, Row, Shape};
+
+/// A row's remainder in one store.
+struct Slot<'a> {
+    store: &'a Store,
+    shape: Shape,
+    remainder: Option<Remainder>,
+}
+
+impl Slot<'_> {
+    /// Returns the remainder, unless a finalization has discarded it.
+    fn live(&self) -> Option<&Remainder> {
+        let is_discarded = |it: &Remainder| self.store.successor().is_some_and(|shape| it.covers.contains(&shape));
+        self.remainder.as_ref().filter(|remainder| !is_discarded(remainder))
+    }
+}
+
+/// The replacement of a stored row.
+struct Write<'w> {
+    at: RowId<'w>,
+    stored: &'w Row,
+    /// The stored row as the writer would read it, if it can be converted.
+    before: Option<Row>,
+    after: &'w Row,
+    slots: &'w [Slot<'w>],
+    /// The shapes whose documents this write brings up to date.
+    covers: Vec<Shape>,
+}
+
+impl<'a> CommandContext<'a> {
+    fn slots(&self, at: RowId<'_>) -> Result<Vec<Slot<'a>>, Misuse> {
+        let mut slots = Vec::new();
+        for store in self.stores().iter().filter(|store| store.rows_of() == Some(at.id)) {
+            if let Some(shape) = store.shape() {
+                let remainder = if self.has_records(store)? {
+                    self.record(store, &Remainder::key(at.key))?
+                } else {
+                    None
+                };
+                slots.push(Slot {
+                    store,
+                    shape,
+                    remainder,
+                });
+            }
+        }
+        Ok(slots)
+    }
+
+    /// Returns a stored row's document in `shape`, as `reader` reads it.
+    pub(crate) fn read_as(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+    ) -> Result<Bytes, Misuse> {
+        if row.shape == shape {
+            return Ok(row.document.clone());
+        }
+        let slots = self.slots(at)?;
+        Ok(self.restored(reader, at, row, shape, &slots)?.0)
+    }
+
+    /// Returns a stored row's document in `shape`, and the values of its remainder that can no longer be restored.
+    fn restored(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+        slots: &[Slot<'_>],
+    ) -> Result<(Bytes, Vec<Item>), Misuse> {
+        let (mut document, mut displaced) = (Some(self.converted(reader, at, row, shape)?), Vec::new());
+        let slots = slots.iter().filter(|_| row.shape != shape);
+        for slot in slots.clone().filter(|slot| slot.shape != shape) {
+            if slot.live().is_some_and(|remainder| !remainder.covers.contains(&shape))
+                && let Some(items) = attempt(self.translated(reader, at, row, shape, slot))?
+            {
+                document = patch::restore(document, &items, &mut Vec::new());
+            }
+        }
+        for remainder in slots.filter(|slot| slot.shape == shape).filter_map(Slot::live) {
+            let Some((from, anchor)) = remainder.anchor.clone() else {
+                document = patch::restore(document, &remainder.items, &mut displaced);
+                continue;
+            };
+            let before = attempt(self.converted(reader, at, &Row::new(from, anchor), shape))?;
+            let actual = patch::restore(before.clone(), &remainder.items, &mut displaced);
+            let split = patch::split(actual.as_deref(), before.as_deref(), document.as_deref());
+            displaced.extend(split.displaced);
+            document = patch::restore(document, &split.kept, &mut displaced);
+        }
+        Ok((document.unwrap_or_default(), displaced))
+    }
+
+    /// Returns the effect that the remainder of a third shape has in `shape`. Without it, a version that follows a
+    /// reverted one would read different values before and after the background conversion.
+    fn translated(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+        slot: &Slot<'_>,
+    ) -> Result<Vec<Item>, Misuse> {
+        let plain = self.converted(reader, at, row, slot.shape)?;
+        let (actual, _) = self.restored(reader, at, row, slot.shape, std::slice::from_ref(slot))?;
+        let plain = self.converted(reader, at, &Row::new(slot.shape, plain), shape)?;
+        let actual = self.converted(reader, at, &Row::new(slot.shape, actual), shape)?;
+        Ok(patch::difference(Some(&actual), Some(&plain)))
+    }
+
+    fn converted(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+    ) -> Result<Bytes, Misuse> {
+        if row.shape == shape {
+            return Ok(row.document.clone());
+        }
+        self.convert(reader, at.table, at.key, &row.document, row.shape, shape)
+    }
+
+    /// Returns the version that a revert would restore, if it reads the table in `shape`.
+    fn previous_reader(&self, table: &str, shape: Shape) -> Option<&'a ApplicationVersion> {
+        let before = self.tables.before;
+        before.filter(|before| before.manifest.table(table).is_some_and(|spec| spec.shape == shape))
+    }
+
+    /// Updates a row's remainders so that they refer to `after`, which is about to replace the stored row. `converted`
+    /// is `after` in another shape, if the caller has already computed that.
+    pub(crate) fn rebase(&mut self, at: RowId<'_>, after: &Row, converted: Option<&Row>) -> Result<(), Misuse> {
+        let slots = self.slots(at)?;
+        if slots.is_empty() {
+            return Ok(());
+        }
+        let Some(stored) = self.row(at.id, at.key)? else {
+            return Ok(());
+        };
+        let needs_update = |slot: &&Slot<'_>| {
+            let is_previous = || stored.shape != after.shape && self.previous_reader(at.table, slot.shape).is_some();
+            (slot.shape != after.shape && slot.store.successor().is_none())
+                && (slot.remainder.is_some() || slot.shape == stored.shape || is_previous())
+        };
+        if !slots.iter().any(|slot| slot.remainder.is_some() || needs_update(&slot)) {
+            return Ok(());
+        }
+        let (updated, obsolete): (Vec<_>, Vec<_>) = slots.iter().partition(needs_update);
+        let read = attempt(self.restored(self.tables.version, at, &stored, after.shape, &slots))?;
+        for slot in obsolete {
+            if let Some(remainder) = slot.live().filter(|_| slot.shape == after.shape) {
+                let displaced = read.as_ref().map_or(&remainder.items, |(_, displaced)| displaced);
+                self.displace(at, at.table, slot.store.version, displaced)?;
+            }
+            if slot.remainder.is_some() {
+                self.put_record::<Remainder>(slot.store, &Remainder::key(at.key), None)?;
+            }
+        }
+        let write = Write {
+            at,
+            stored: &stored,
+            before: read.map(|(document, _)| Row::new(after.shape, document)),
+            after,
+            slots: &slots,
+            covers: updated.iter().map(|slot| slot.shape).chain([after.shape]).collect(),
+        };
+        (updated.into_iter()).try_for_each(|slot| self.update_slot(&write, slot, converted))
+    }
+
+    fn update_slot(&mut self, write: &Write<'_>, slot: &Slot<'_>, converted: Option<&Row>) -> Result<(), Misuse> {
+        let at = write.at;
+        let reader = (self.previous_reader(at.table, slot.shape)).unwrap_or(self.tables.version);
+        let converted = converted.filter(|row| row.shape == slot.shape).unwrap_or(write.after);
+        let after = attempt(self.converted(reader, at, converted, slot.shape))?;
+        // Another version may convert differently, so every switch and revert invalidates the fingerprints.
+        let application = self.tables.catalog.applications.get(self.application());
+        let seed = (application.and_then(|it| it.history.last())).map_or(0, |(index, _)| index.0);
+        let fingerprint = |remainder: &Remainder| {
+            let after = after.as_ref().filter(|_| remainder.anchor.is_none())?;
+            patch::fingerprint(after, &remainder.items, seed)
+        };
+        let is_intact = |it: &&Remainder| it.fingerprint.is_some() && it.fingerprint == fingerprint(it);
+        let intact = slot
+            .remainder
+            .as_ref()
+            .filter(|_| write.stored.shape == write.after.shape);
+        let mut remainder = match intact.filter(is_intact) {
+            Some(remainder) if remainder.is_rewritten => return Ok(()),
+            Some(remainder) => remainder.clone(),
+            None => self.next_remainder(reader, write, slot, after.as_ref())?,
+        };
+        remainder.fingerprint = fingerprint(&remainder);
+        remainder.is_rewritten |= write.before.as_ref() != Some(write.after);
+        remainder.covers.extend(&write.covers);
+        remainder.covers.sort_unstable();
+        remainder.covers.dedup();
+        let remainder = Some(&remainder).filter(|remainder| !remainder.items.is_empty());
+        if remainder.is_none() && slot.remainder.is_none() {
+            return Ok(());
+        }
+        self.put_record(slot.store, &Remainder::key(at.key), remainder)
+    }
+
+    /// Returns the values that survive a write, and displaces the others. `after` is the conversion of the new row.
+    fn next_remainder(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        write: &Write<'_>,
+        slot: &Slot<'_>,
+        after: Option<&Bytes>,
+    ) -> Result<Remainder, Misuse> {
+        let Write { at, stored, .. } = *write;
+        let mut remainder = slot.remainder.clone().unwrap_or_default();
+        let Some((actual, mut displaced)) = attempt(self.restored(reader, at, stored, slot.shape, write.slots))? else {
+            remainder.anchor.get_or_insert((stored.shape, stored.document.clone()));
+            return Ok(remainder);
+        };
+        let before = match &write.before {
+            Some(before) if before == write.after => after.cloned(),
+            Some(before) => attempt(self.converted(reader, at, before, slot.shape))?,
+            None => None,
+        };
+        if let Some(anchor) = write.before.clone().filter(|_| before.is_none() || after.is_none()) {
+            remainder.anchor = Some((anchor.shape, anchor.document));
+            remainder.items = patch::difference(Some(&actual), before.as_deref());
+        } else {
+            let mut split = patch::split(Some(&actual), before.as_deref(), after.map(|it| &it[..]));
+            let mut unrestorable = Vec::new();
+            let merged = patch::restore(after.cloned(), &split.kept, &mut unrestorable);
+            // Fields can depend on each other. If only some survive, check that the module still accepts the row.
+            let is_mixed = !split.kept.is_empty() && !split.displaced.is_empty();
+            let is_valid = match merged.map(|merged| Row::new(slot.shape, merged)) {
+                Some(row) if is_mixed => {
+                    attempt(self.converted(self.tables.version, at, &row, write.after.shape))?.is_some()
+                }
+                Some(_) | None => before.is_some(),
+            };
+            if !is_valid || !unrestorable.is_empty() {
+                displaced.append(&mut split.kept);
+            }
+            displaced.extend(split.displaced);
+            (remainder.items, remainder.anchor) = (split.kept, None);
+        }
+        self.displace(at, at.table, slot.store.version, &displaced)?;
+        Ok(remainder)
+    }
+
+    pub(super) fn delete_remainders(&mut self, at: RowId<'_>) -> Result<(), Misuse> {
+        for slot in self.slots(at)?.iter().filter(|slot| slot.remainder.is_some()) {
+            self.put_record::<Remainder>(slot.store, &Remainder::key(at.key), None)?;
+        }
+        Ok(())
+    }
+
+    /// Displaces the values of a row's remainder that affect any of `fields`. Returns whether there were any.
+    pub(in crate::command::context) fn displace_fields(
+        &mut self,
+        at: RowId<'_>,
+        shape: Shape,
+        fields: &[String],
+    ) -> Result<bool, Misuse> {
+        let slots = self.slots(at)?;
+        let mut slots = slots.iter().filter(|slot| slot.shape == shape);
+        let Some((store, mut remainder)) = slots.find_map(|slot| Some((slot.store, slot.live()?.clone()))) else {
+            return Ok(false);
+        };
+        let is_affected = |item: &mut Item| fields.iter().any(|field| item.overlaps(field));
+        let displaced: Vec<Item> = remainder.items.extract_if(.., is_affected).collect();
+        remainder.fingerprint = None;
+        let remainder = Some(&remainder).filter(|remainder| !remainder.items.is_empty());
+        self.put_record(store, &Remainder::key(at.key), remainder)?;
+        self.displace(at, at.table, store.version, &displaced)?;
+        Ok(!displaced.is_empty())
+    }
+
+    /// Returns the values that a stored row has in `shape`, and that the active version's document does not contain.
+    /// Fails only if the active version cannot read the row.
+    pub(crate) fn values_only_in(&mut self, at: RowId<'_>, row: &Row, shape: Shape) -> Result<Vec<Item>, Misuse> {
+        let (_, active) = self.tables.find(at.table)?;
+        let reader = self.previous_reader(at.table, shape).unwrap_or(self.tables.version);
+        let current = Row::new(active, self.in_shape(at, row, active)?);
+        let converted = attempt(self.converted(reader, at, &current, shape))?;
+        let actual = attempt(self.read_as(reader, at, row, shape))?;
+        Ok(patch::difference(actual.as_deref(), converted.as_deref()))
+    }
+
+    /// Returns the values that reverted versions wrote to a row, whether or not it has been converted back yet.
+    pub(super) fn reverted_values(&mut self, at: RowId<'_>) -> Result<Vec<(&'a Store, Vec<Item>)>, Misuse> {
+        let active = self.tables.version.manifest.table(at.table).map(|spec| spec.shape);
+        let mut values = Vec::new();
+        for Slot {
+            store,
+            shape,
+            remainder,
+        } in self.slots(at)?
+        {
+            if Some(shape) == active || store.successor().is_some() {
+                continue;
+            }
+            if let Some(remainder) = remainder {
+                values.push((store, remainder.items));
+            } else if let Some(row) = self.row(at.id, at.key)?.filter(|row| row.shape == shape) {
+                values.extend(attempt(self.values_only_in(at, &row, shape))?.map(|items| (store, items)));
+            }
+        }
+        Ok(values)
+    }
+}

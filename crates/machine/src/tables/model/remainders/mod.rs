@@ -1,0 +1,119 @@
+//! Remainders: the values that a conversion between two layouts would lose.
+//!
+//! The catalog lists each application's *stores*. A store is a table that only the host writes, and holds the remainders
+//! of one table in one layout. Discarding all of them therefore takes one catalog update.
+
+mod equality;
+pub(crate) mod listing;
+pub(crate) mod patch;
+pub(crate) mod rows;
+
+use bytes::Bytes;
+
+use crate::{RunningMoves, Shape, TableId, Version, record, variants};
+
+/// A table of remainders.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Store {
+    pub id: TableId,
+    /// The name of the table that the values belong to.
+    pub table: String,
+    /// The latest version that used the layout.
+    pub version: Version,
+    pub contents: Contents,
+}
+record!(Store {
+    id,
+    table,
+    version,
+    contents
+});
+
+/// The kind of values in a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Contents {
+    /// The values of `shape` for rows that are stored in another shape.
+    Shape {
+        rows_of: TableId,
+        shape: Shape,
+        /// The shape of the version whose finalization discarded the values. The store remains until every row is
+        /// converted, because rows of a third shape still need it.
+        successor: Option<Shape>,
+    },
+    /// The values of a move's target table that cannot be derived from its source tables.
+    Moved {
+        /// The moves into that table, as of their latest switch.
+        moves: RunningMoves,
+        /// The target table, while a change runs these moves.
+        target: Option<TableId>,
+        /// The last record that the running change has restored.
+        restored: Bytes,
+    },
+    /// Values that were replaced by a later write of another version. They are never restored.
+    Displaced { rows_of: TableId },
+}
+variants!(Contents {
+    1 Shape { rows_of, shape, successor },
+    2 Moved { moves, target, restored },
+    3 Displaced { rows_of },
+});
+
+impl Store {
+    /// Returns the table whose row keys identify the store's records. A store of moves has several such tables.
+    pub(crate) fn rows_of(&self) -> Option<TableId> {
+        match self.contents {
+            Contents::Shape { rows_of, .. } | Contents::Displaced { rows_of } => Some(rows_of),
+            Contents::Moved { .. } => None,
+        }
+    }
+
+    pub(crate) fn shape(&self) -> Option<Shape> {
+        match self.contents {
+            Contents::Shape { shape, .. } => Some(shape),
+            Contents::Moved { .. } | Contents::Displaced { .. } => None,
+        }
+    }
+
+    pub(crate) fn successor(&self) -> Option<Shape> {
+        match self.contents {
+            Contents::Shape { successor, .. } => successor,
+            Contents::Moved { .. } | Contents::Displaced { .. } => None,
+        }
+    }
+
+    pub(crate) fn moves(&self) -> Option<&RunningMoves> {
+        match &self.contents {
+            Contents::Moved { moves, .. } => Some(moves),
+            Contents::Shape { .. } | Contents::Displaced { .. } => None,
+        }
+    }
+
+    pub(crate) fn target(&self) -> Option<TableId> {
+        match self.contents {
+            Contents::Moved { target, .. } => target,
+            Contents::Shape { .. } | Contents::Displaced { .. } => None,
+        }
+    }
+
+    pub(crate) fn is_displaced(&self) -> bool {
+        matches!(self.contents, Contents::Displaced { .. })
+    }
+}
+
+/// An entry that permanently deletes remainders.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PurgeRemainders {
+    pub application: String,
+    /// The table whose remainders are deleted, or `None` for all tables.
+    pub table: Option<String>,
+    /// Whether to delete the values of reverted versions.
+    pub reverted: bool,
+    /// Whether to delete displaced values.
+    pub displaced: bool,
+}
+record!(PurgeRemainders {
+    application,
+    table,
+    reverted,
+    displaced
+});

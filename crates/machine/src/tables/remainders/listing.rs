@@ -1,0 +1,136 @@
+//! Lists remainders, and the values that finalizing a change would discard.
+
+use bytes::Bytes;
+
+use super::{Contents, Page, Request, Store, Summary, Totals, Value, stores};
+use crate::command::context::{CommandContext, RowId};
+use crate::state::system::decode;
+use crate::tables::batch::{RowBatch, next_rows};
+use crate::tables::model::remainders::patch::Item;
+use crate::tables::model::remainders::rows::{Displaced, Group, RECORD, Remainder};
+use crate::{Catalog, Misuse, StateError, StateRead, limits};
+
+/// The length to which cursors are truncated, because stores limit key lengths. It exceeds the key of every record.
+const CURSOR_BYTES_MAX: usize = 4 * limits::KEY_BYTES_MAX;
+
+/// Responds to a request. An unknown store or table has no values.
+pub(crate) fn serve(
+    catalog: &Catalog,
+    state: &dyn StateRead,
+    context: &mut CommandContext<'_>,
+    request: &Request,
+) -> Result<Page, Misuse> {
+    let name = &context.tables().version.manifest.application;
+    let mut stores = (catalog.stores(name).iter()).filter_map(|store| Some((store, catalog.purpose_of(name, store)?)));
+    match request {
+        Request::Summary => {
+            let mut page = Page::default();
+            for (store, purpose) in stores {
+                page.stores.push(Summary {
+                    store: store.id,
+                    table: store.table.clone(),
+                    version: (!store.is_displaced()).then_some(store.version),
+                    purpose,
+                    totals: Totals::load(state, store.id)?,
+                });
+            }
+            page.stores.retain(|summary| summary.totals.records > 0);
+            Ok(page)
+        }
+        Request::Values { store, after, limit } => {
+            let Some((store, _)) = stores.find(|(known, _)| known.id == *store) else {
+                return Ok(Page::default());
+            };
+            let batch = next_rows(state, store.id, cursor(after).max(&[RECORD]), *limit as u64)?;
+            let mut page = page_of(&batch);
+            for (key, row) in &batch.rows {
+                page.values.extend(values_of(store, key, &row.document)?);
+            }
+            Ok(page)
+        }
+        Request::Dropped { table, after, limit } => dropped(catalog, state, context, table, cursor(after), *limit),
+    }
+}
+
+fn cursor(after: &[u8]) -> &[u8] {
+    after.get(..CURSOR_BYTES_MAX).unwrap_or(after)
+}
+
+fn page_of(batch: &RowBatch) -> Page {
+    Page {
+        examined: batch.rows.len() as u64,
+        next: batch.rows.last().filter(|_| batch.more).map(|(key, _)| key.clone()),
+        ..Page::default()
+    }
+}
+
+fn values_of(store: &Store, key: &Bytes, record: &[u8]) -> Result<Vec<Value>, StateError> {
+    let (mut table, mut version) = (store.table.clone(), store.version);
+    let (key, items, is_rewritten) = match store.contents {
+        Contents::Shape { .. } => {
+            let remainder: Remainder = decode(key, record)?;
+            (key.slice(1..), remainder.items, remainder.is_rewritten)
+        }
+        Contents::Moved { .. } => {
+            let group: Group = decode(key, record)?;
+            (group.key, group.items, group.is_rewritten)
+        }
+        Contents::Displaced { .. } => {
+            let displaced: Displaced = decode(key, record)?;
+            (table, version) = (displaced.table, displaced.version);
+            let key = Bytes::copy_from_slice(Displaced::row_key(key).unwrap_or_default());
+            (key, vec![displaced.item], true)
+        }
+    };
+    let values = items.into_iter().map(|Item { pointer, value }| Value {
+        table: table.clone(),
+        key: key.clone(),
+        pointer,
+        value,
+        version,
+        is_rewritten,
+    });
+    Ok(values.collect())
+}
+
+/// Converts rows in both directions, because only those that the new version has written have a remainder.
+fn dropped(
+    catalog: &Catalog,
+    state: &dyn StateRead,
+    context: &mut CommandContext<'_>,
+    table: &str,
+    after: &[u8],
+    limit: usize,
+) -> Result<Page, Misuse> {
+    let name = &context.tables().version.manifest.application;
+    let upgrade = (catalog.applications.get(name)).and_then(|it| catalog.upgrade(it.reversible?));
+    let Some((upgrade, &id)) = upgrade.and_then(|it| Some((it, it.tables_before.get(table)?))) else {
+        return Ok(Page::default());
+    };
+    let reshaped = stores::reshaped(catalog, upgrade).into_iter().find(|it| it.id == id);
+    if reshaped.is_none() && catalog.moving(name).is_none_or(|moving| !moving.is_source(id, false)) {
+        return Ok(Page::default());
+    }
+    let batch = next_rows(state, id, after, limit as u64)?;
+    let mut page = page_of(&batch);
+    for (key, row) in batch.rows {
+        let items = match &reshaped {
+            Some(reshaped) => context.values_only_in(RowId::new(table, id, &key), &row, reshaped.from),
+            None => context.values_only_in_source(id, &key),
+        };
+        if let Err(Misuse::Failed(_)) = items {
+            page.unreadable.push(key);
+            continue;
+        }
+        let items = items?.into_iter().filter(|item| item.value.is_some());
+        page.values.extend(items.map(|Item { pointer, value }| Value {
+            table: table.to_owned(),
+            key: key.clone(),
+            pointer,
+            value,
+            version: upgrade.from.unwrap_or_default(),
+            is_rewritten: false,
+        }));
+    }
+    Ok(page)
+}

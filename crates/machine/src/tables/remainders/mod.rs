@@ -1,0 +1,13 @@
+//! Remainders, which make conversions and moves reversible.
+//!
+//! Commands maintain the records (`command::context`). This module creates and removes their stores as changes
+//! progress, and lists their contents.
+
+mod listing;
+mod removal;
+pub(crate) mod stores;
+
+pub use super::model::remainders::listing::{Page, Purpose, Request, Summary, Value};
+pub use super::model::remainders::rows::Totals;
+pub use super::model::remainders::{Contents, PurgeRemainders, Store};
+pub(crate) use listing::serve;

@@ -1,0 +1,109 @@
+//! Removal of remainders that are purged or have expired, and of stores that are no longer needed.
+
+use super::{PurgeRemainders, Purpose, Store, Totals, stores};
+use crate::command::context::{CommandContext, Tables};
+use crate::state::machine::{Machine, World};
+use crate::{Catalog, Conversion, Decision, Index, Misuse, StateError, StateRead, Stop, TableId, refused};
+
+/// Returns whether the store holds a shape whose table still has rows to convert, according to `is_finished`.
+fn is_converting(catalog: &Catalog, name: &str, store: &Store, is_finished: fn(&Conversion) -> bool) -> bool {
+    let conversion = catalog.conversions.get(name).and_then(|it| it.get(&store.table));
+    store.shape().is_some() && !conversion.is_some_and(is_finished)
+}
+
+impl Machine {
+    /// Removes the stores that are empty or discarded. Their versions can then be retired, and writes to their tables
+    /// have no additional cost.
+    pub(crate) fn remove_idle_stores(&mut self, name: &str, state: &dyn StateRead) -> Result<(), StateError> {
+        let catalog = self.catalog.clone();
+        if catalog.stores(name).is_empty() || catalog.running_change(name).is_some() {
+            return Ok(());
+        }
+        let (mut empty, mut discarded, mut needed) = (Vec::new(), Vec::new(), Vec::new());
+        for store in catalog.stores(name) {
+            if is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
+                needed.push(store);
+            } else if Totals::load(state, store.id)?.records == 0 {
+                empty.push(store);
+            } else if store.successor().is_some() {
+                discarded.push(store);
+            } else {
+                needed.push(store);
+            }
+        }
+        let displacing = stores::displacing_tables(needed.into_iter());
+        empty.retain(|store| !store.is_displaced() || store.rows_of().is_none_or(|id| !displacing.contains_key(&id)));
+        if !empty.is_empty() || !discarded.is_empty() {
+            stores::remove(self.catalog_mut(), name, &|store| empty.contains(&store));
+            stores::discard(self.catalog_mut(), name, &|store| discarded.contains(&store));
+        }
+        Ok(())
+    }
+
+    /// Discards the selected remainders, or rejects the request.
+    pub(crate) fn purge_remainders(
+        &mut self,
+        index: Index,
+        purge: &PurgeRemainders,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let (catalog, name) = (self.catalog.clone(), &purge.application);
+        if !catalog.applications.contains_key(name) {
+            return Ok(refused("unknown_application", catalog.no_application(name).message()));
+        }
+        // The indexes and the target tables of the new version already contain copies of the values.
+        if let Some((id, ..)) = catalog.running_change(name) {
+            let reason =
+                format!("cannot purge the remainders of {name} while change {id} is open: end that change first");
+            return Ok(refused("change_running", reason));
+        }
+        let is_selected = |store: &Store| {
+            purge.table.as_ref().is_none_or(|table| *table == store.table)
+                && match catalog.purpose_of(name, store) {
+                    // The values of a retained table may be those of the last version that declared it.
+                    Some(Purpose::Reverted) => {
+                        purge.reverted && store.rows_of().is_none_or(|id| !catalog.keeps_rows(name, id))
+                    }
+                    Some(Purpose::Displaced) => purge.displaced,
+                    Some(Purpose::Active | Purpose::Previous) | None => false,
+                }
+        };
+        let mut selected = catalog.stores(name).iter().filter(|store| is_selected(store));
+        if let Some(store) = selected.find(|store| is_converting(&catalog, name, store, |it| it.done.is_some())) {
+            let reason = format!(
+                "cannot purge the remainders of table {}, because its rows are still being converted: wait until \
+                 `seachange app convert {name}` shows that the conversion is done",
+                store.table
+            );
+            return Ok(refused("change_running", reason));
+        }
+        stores::discard(self.catalog_mut(), name, &is_selected);
+        stores::add_displaced_stores(self.catalog_mut(), name);
+        self.remove_idle_stores(name, &*world.txn)?;
+        Ok(Decision::Done { index })
+    }
+
+    /// Expires the record `key` if `table` is one of the application's stores.
+    pub(crate) fn expire_remainder(
+        &mut self,
+        index: Index,
+        name: &str,
+        table: TableId,
+        key: &[u8],
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        let store = catalog.stores(name).iter().find(|store| store.id == table);
+        let Some((store, tables)) = store.zip(Tables::of(&catalog, name)) else {
+            return Ok(());
+        };
+        let time = self.position.time;
+        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        if let Err(Misuse::Stop(stop)) = context.expire_group(store, key) {
+            return Err(stop);
+        }
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        self.commit_indexing(name, indexing, effects, world)?;
+        Ok(self.remove_idle_stores(name, &*world.txn)?)
+    }
+}

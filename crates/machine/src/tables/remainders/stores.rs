@@ -1,0 +1,247 @@
+//! The effect of a change's steps on the stores of remainders. Each step takes constant time.
+//!
+//! Invariant: a table that has any store, or that is a source or target of a store's moves, has a store for displaced
+//! values. Commands rely on it to skip all other tables.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Contents, Purpose, Store};
+use crate::{Catalog, Feature, RunningMoves, Shape, TableId, Upgrade, Version};
+
+fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) {
+    let (id, table) = (catalog.table_next, table.to_owned());
+    catalog.table_next.0 += 1;
+    let stores = catalog.remainders.entry(name.to_owned()).or_default();
+    stores.push(Store {
+        id,
+        table,
+        version,
+        contents,
+    });
+}
+
+fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
+    catalog.remainders.get_mut(name).into_iter().flatten()
+}
+
+/// Removes the selected stores from the catalog, and returns their ids.
+pub(super) fn remove(catalog: &mut Catalog, name: &str, is_selected: &dyn Fn(&Store) -> bool) -> Vec<TableId> {
+    let Some(stores) = catalog.remainders.get_mut(name) else {
+        return Vec::new();
+    };
+    let removed = stores.extract_if(.., |store| is_selected(store));
+    let removed: Vec<TableId> = removed.map(|store| store.id).collect();
+    catalog.remainders.retain(|_, stores| !stores.is_empty());
+    catalog.written.retain(|id, _| !removed.contains(id));
+    removed
+}
+
+/// Removes the selected stores, and has their rows deleted in the background.
+pub(crate) fn discard(catalog: &mut Catalog, name: &str, is_selected: &dyn Fn(&Store) -> bool) {
+    for id in remove(catalog, name, is_selected) {
+        catalog.indexes.entry(name.to_owned()).or_default().dropped.insert(id);
+    }
+}
+
+/// Returns the tables in which a write can displace a value of `stores`, with their names.
+pub(super) fn displacing_tables<'s>(stores: impl Iterator<Item = &'s Store>) -> BTreeMap<TableId, String> {
+    let mut tables = BTreeMap::new();
+    for store in stores.filter(|store| !store.is_displaced()) {
+        tables.extend(store.rows_of().or(store.target()).map(|id| (id, store.table.clone())));
+        let moves = store.moves().into_iter().flat_map(|moving| &moving.moves);
+        tables.extend(moves.map(|one| (one.from, one.spec.from.clone())));
+    }
+    tables
+}
+
+pub(super) fn add_displaced_stores(catalog: &mut Catalog, name: &str) {
+    for (rows_of, table) in displacing_tables(catalog.stores(name).iter()) {
+        let contents = Contents::Displaced { rows_of };
+        if catalog.stores(name).iter().all(|store| store.contents != contents) {
+            add(catalog, name, &table, Version::default(), contents);
+        }
+    }
+}
+
+/// A table whose shape an upgrade changes in place.
+pub(super) struct Reshaped {
+    pub(super) name: String,
+    pub(super) id: TableId,
+    pub(super) from: Shape,
+    to: Shape,
+}
+
+/// Returns the tables that an upgrade has reshaped. Its new version must be active.
+pub(super) fn reshaped(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Reshaped> {
+    let application = catalog.applications.get(&upgrade.application);
+    let reshaped = upgrade.tables_before.iter().filter_map(|(name, id)| {
+        let shape_in = |version| Some(application?.versions.get(&version)?.manifest.table(name)?.shape);
+        let (from, to) = (shape_in(upgrade.from?)?, shape_in(upgrade.to)?);
+        let is_reshaped = from != to && application?.tables.get(name) == Some(id);
+        let (name, id) = (name.clone(), *id);
+        is_reshaped.then_some(Reshaped { name, id, from, to })
+    });
+    reshaped.collect()
+}
+
+/// Creates the stores for both shapes of each table that the application's revertible change has reshaped.
+pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
+    let change = catalog.applications.get(name).and_then(|it| it.reversible);
+    let upgrade = change.and_then(|change| catalog.upgrade(change));
+    let Some(upgrade) = upgrade.filter(|_| catalog.has(Feature::Remainders)).cloned() else {
+        return;
+    };
+    for table in reshaped(catalog, &upgrade) {
+        for (shape, version) in [(table.from, upgrade.from.unwrap_or_default()), (table.to, upgrade.to)] {
+            let (rows_of, successor) = (table.id, None);
+            let contents = Contents::Shape {
+                rows_of,
+                shape,
+                successor,
+            };
+            let known = stores_mut(catalog, name).find(|store| store.contents == contents);
+            match known {
+                Some(store) => store.version = version,
+                None => add(catalog, name, &table.name, version, contents),
+            }
+        }
+    }
+    add_displaced_stores(catalog, name);
+}
+
+/// Discards the values of the shapes that a finalized upgrade has replaced.
+pub(crate) fn close_shapes(catalog: &mut Catalog, upgrade: &Upgrade) {
+    for table in reshaped(catalog, upgrade) {
+        for store in stores_mut(catalog, &upgrade.application) {
+            if let Contents::Shape {
+                rows_of,
+                shape,
+                successor,
+            } = &mut store.contents
+                && (*rows_of, *shape) == (table.id, table.from)
+            {
+                successor.get_or_insert(table.to);
+            }
+        }
+    }
+}
+
+/// Returns the moves into one table, without their progress.
+fn moves_into(moving: &RunningMoves, table: TableId) -> RunningMoves {
+    let mut moving = moving.clone();
+    moving.moves.retain(|one| one.to == table);
+    for one in &mut moving.moves {
+        one.reached.clear();
+        one.samples.clear();
+    }
+    moving
+}
+
+/// Returns what identifies a target table's layout. It excludes the programs and `since`, so that a corrected version
+/// finds the values of the version that it replaces.
+fn layout(moving: &RunningMoves) -> BTreeMap<TableId, (&str, Shape)> {
+    let moves = moving.moves.iter();
+    moves
+        .map(|one| (one.from, (one.spec.to.as_str(), one.to_shape)))
+        .collect()
+}
+
+/// Gives each target table of moves that are beginning the store of an earlier attempt, or a new one.
+pub(crate) fn open_moves(catalog: &mut Catalog, name: &str, moving: &RunningMoves) {
+    if !catalog.has(Feature::Remainders) {
+        return;
+    }
+    for one in &moving.moves {
+        let moves = moves_into(moving, one.to);
+        let is_same = |store: &&mut Store| store.moves().is_some_and(|known| layout(known) == layout(&moves));
+        let known = stores_mut(catalog, name).find(is_same).map(|store| &mut store.contents);
+        if let Some(Contents::Moved { target, restored, .. }) = known {
+            (*target, *restored) = (Some(one.to), Bytes::new());
+        } else {
+            let (target, restored) = (Some(one.to), Bytes::new());
+            add(
+                catalog,
+                name,
+                &one.spec.to,
+                moving.to,
+                Contents::Moved {
+                    moves,
+                    target,
+                    restored,
+                },
+            );
+        }
+    }
+    add_displaced_stores(catalog, name);
+}
+
+/// Records the last group that the backfill has restored to the table `table`.
+pub(crate) fn advance(catalog: &mut Catalog, name: &str, table: TableId, key: &Bytes) {
+    for store in stores_mut(catalog, name).filter(|store| store.target() == Some(table)) {
+        if let Contents::Moved { restored, .. } = &mut store.contents {
+            restored.clone_from(key);
+        }
+    }
+}
+
+/// Makes the stores use the programs of the version that has just become active.
+pub(crate) fn switch_moves(catalog: &mut Catalog, name: &str, moving: &RunningMoves) {
+    for store in stores_mut(catalog, name) {
+        if let Contents::Moved {
+            moves,
+            target: Some(target),
+            ..
+        } = &mut store.contents
+        {
+            (*moves, store.version) = (moves_into(moving, *target), moving.to);
+        }
+    }
+}
+
+/// Discards the stores of the tables that are deleted when moves end.
+pub(crate) fn close_moves(catalog: &mut Catalog, name: &str, moving: &RunningMoves, is_finalized: bool) {
+    discard(catalog, name, &|store| match store.rows_of() {
+        Some(table) => moving.is_source(table, !is_finalized),
+        None => is_finalized && store.target().is_some(),
+    });
+    for store in stores_mut(catalog, name) {
+        if let Contents::Moved { target, .. } = &mut store.contents {
+            *target = None;
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns why a store is retained. Returns `None` if its values are discarded, or are copies that a running move
+    /// maintains for the other version.
+    #[must_use]
+    pub fn purpose_of(&self, name: &str, store: &Store) -> Option<Purpose> {
+        let moving = self.moving(name);
+        match store.contents {
+            Contents::Shape { successor: Some(_), .. } => None,
+            Contents::Shape { rows_of, shape, .. } => {
+                let application = self.applications.get(name)?;
+                let reads = |version: Option<Version>| {
+                    let spec = version.and_then(|it| application.versions.get(&it)?.manifest.table(&store.table));
+                    let table = version.and_then(|it| self.table_of(name, it, &store.table));
+                    spec.is_some_and(|spec| spec.shape == shape) && table == Some(rows_of)
+                };
+                Some(if reads(application.history.last().map(|(_, version)| *version)) {
+                    Purpose::Active
+                } else if reads(application.reversible.and_then(|id| self.upgrade(id)?.from)) {
+                    Purpose::Previous
+                } else {
+                    Purpose::Reverted
+                })
+            }
+            Contents::Moved { target: Some(_), .. } if moving?.switched => Some(Purpose::Active),
+            Contents::Moved { .. } => Some(Purpose::Reverted),
+            Contents::Displaced { rows_of } => {
+                let is_copy = moving.is_some_and(|moving| moving.is_source(rows_of, !moving.switched));
+                (!is_copy).then_some(Purpose::Displaced)
+            }
+        }
+    }
+}
