@@ -10,6 +10,7 @@ mod faults;
 mod founding;
 mod migrations;
 mod recoveries;
+mod reverts;
 mod takeovers;
 mod tiering;
 
@@ -33,6 +34,8 @@ pub enum Suite {
     Founding,
     /// The general plans, with small segments that are offloaded to a faulty bucket
     Tiering,
+    /// Upgrades and reverts with lossy conversions, compared with a model
+    Reverts,
 }
 
 impl Suite {
@@ -45,6 +48,7 @@ impl Suite {
             Suite::Backup => backups::plan(seed),
             Suite::Founding => founding::plan(seed),
             Suite::Tiering => tiering::plan(seed),
+            Suite::Reverts => reverts::plan(seed),
         }
     }
 }
@@ -328,7 +332,13 @@ mod tests {
     #[test]
     fn plan_is_deterministic_and_round_trips() {
         for seed in 1..200 {
-            for suite in [Suite::General, Suite::Migration, Suite::Backup, Suite::Tiering] {
+            for suite in [
+                Suite::General,
+                Suite::Migration,
+                Suite::Backup,
+                Suite::Tiering,
+                Suite::Reverts,
+            ] {
                 let script = suite.plan(seed);
                 assert_eq!(script, suite.plan(seed));
                 let read: Script = script.to_string().parse().expect("a script");

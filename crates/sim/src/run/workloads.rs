@@ -10,6 +10,8 @@ use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
 const HOST_FIRST: u8 = 90;
+/// The machine of the reverts workload. The host number that follows from its position belongs to the stream reader.
+const REVERTS_HOST: Host = Host(87);
 /// Operations that each workload must complete after the faults have ended.
 const PROGRESS: u64 = 3;
 const OWNER_SECRET_BYTES_MAX: usize = 4096;
@@ -37,6 +39,8 @@ impl Run {
             let rng = Rng::new(script.seed, &workload.to_string());
             let host = if workload == Workload::Calls {
                 calls::RECEIVER
+            } else if workload == Workload::Reverts {
+                REVERTS_HOST
             } else {
                 Host(HOST_FIRST + workload as u8)
             };

@@ -10,6 +10,7 @@ mod expiry;
 mod indexes;
 mod kafka;
 mod migration;
+mod reverts;
 mod timers;
 mod tokens;
 
@@ -51,11 +52,13 @@ pub enum Workload {
     KafkaRecovery,
     /// Calls to a receiver that is slow and unreliable.
     Calls,
+    /// Upgrades, reverts and finalizations of an application whose conversions are lossy.
+    Reverts,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 9] = [
+    pub const ALL: [Workload; 10] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -65,16 +68,17 @@ impl Workload {
         Workload::Migration,
         Workload::KafkaRecovery,
         Workload::Calls,
+        Workload::Reverts,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
     /// copy topics, and a switch is rejected while a collection's rules change. The expiry workload assumes a single log
-    /// time.
+    /// time, and the reverts workload upgrades only one cluster.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
         !matches!(
             self,
-            Workload::Kafka | Workload::Indexes | Workload::Expiry | Workload::KafkaRecovery
+            Workload::Kafka | Workload::Indexes | Workload::Expiry | Workload::KafkaRecovery | Workload::Reverts
         )
     }
 
@@ -86,7 +90,10 @@ impl Workload {
 
     /// Returns whether the workload runs only in the plans and scenarios that were written for it.
     fn has_own_plans(self) -> bool {
-        matches!(self, Workload::Migration | Workload::KafkaRecovery | Workload::Calls)
+        matches!(
+            self,
+            Workload::Migration | Workload::KafkaRecovery | Workload::Calls | Workload::Reverts
+        )
     }
 
     /// Returns the keyword used in scripts.
@@ -102,6 +109,7 @@ impl Workload {
             Workload::Migration => "migration",
             Workload::KafkaRecovery => "kafka-recovery",
             Workload::Calls => "calls",
+            Workload::Reverts => "reverts",
         }
     }
 
@@ -117,6 +125,7 @@ impl Workload {
             Workload::Migration => Feature::VerifiedMigrations,
             Workload::KafkaRecovery => Feature::Transactions,
             Workload::Calls => Feature::Calls,
+            Workload::Reverts => Feature::Remainders,
         }
     }
 
@@ -132,6 +141,7 @@ impl Workload {
             Workload::Migration => migration::run(context).await,
             Workload::KafkaRecovery => kafka::run_through_recoveries(context).await,
             Workload::Calls => calls::run(context).await,
+            Workload::Reverts => reverts::run(context).await,
         }
     }
 }
@@ -153,6 +163,9 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
         all.extend(migration::shop_versions());
     }
     all.extend(workloads.contains(&Workload::Calls).then(calls::application));
+    if workloads.contains(&Workload::Reverts) {
+        all.extend(reverts::versions());
+    }
     all
 }
 
