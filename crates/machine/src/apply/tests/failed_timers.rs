@@ -160,6 +160,65 @@ fn refusal_of_a_timer_is_final() {
     assert_eq!((run.failed_timers().len(), run.machine.timer_next()), (0, None));
 }
 
+const MALFORMED: &str = r#"{"code":"malformed","reason":"no \"id\""}"#;
+
+/// Returns a cluster in which version 2 has refused a timer of version 1, and the open change.
+fn with_refused_timer(level: Level, refusal: &'static str) -> (Run, ChangeId) {
+    let mut run = Run::at(level);
+    run.switched(1, 1, &[]);
+    run.act_once(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"put","payload":7}"#));
+    let change = run.switched(2, 1, &[]);
+    run.notes.refusal = Some(refusal);
+    assert_eq!(run.run_next(), 1);
+    (run, change)
+}
+
+#[test]
+fn malformed_timer_runs_after_a_revert() {
+    let (mut run, change) = with_refused_timer(Level(4), MALFORMED);
+    assert_eq!(run.run_next(), 1);
+    let failed = run.failed_timers().remove(0);
+    assert_eq!(failed["code"], "malformed");
+    assert_eq!(failed["reason"], "no \"id\"");
+    assert_eq!(failed["timer"]["payload"], 7);
+    assert_eq!(run.last_failure_event()["attempts"], 2);
+    assert!(!run.timer_is_due());
+    run.notes.refusal = None;
+    assert_eq!(run.step(change, Step::Revert), "done");
+    assert!(run.timer_is_due());
+    assert_eq!(run.run_next(), 1);
+    assert_eq!((run.pending_timers().len(), run.table("notes").len()), (0, 1));
+}
+
+#[test]
+fn level_3_deletes_a_malformed_timer() {
+    let (mut run, _) = with_refused_timer(Level(3), MALFORMED);
+    assert_eq!((run.failed_timers().len(), run.machine.timer_next()), (0, None));
+}
+
+#[test]
+fn only_the_malformed_code_retains_a_timer() {
+    for (refusal, retained) in [
+        (r#"{"reason":7, "code": "malformed"}"#, 1),
+        (r#"{"code":"closed","reason":"malformed"}"#, 0),
+        (r#"{"cause":{"code":"malformed"}}"#, 0),
+        (r#"{"code":""#, 0),
+        ("", 0),
+    ] {
+        let (mut run, _) = with_refused_timer(Level(4), refusal);
+        assert_eq!(run.failed_timers().len(), retained, "{refusal}");
+    }
+}
+
+#[test]
+fn malformed_client_payload_is_refused() {
+    let (mut run, _) = with_refused_timer(Level(4), MALFORMED);
+    assert_eq!(
+        run.request(None, "put", "").outcome,
+        Outcome::Refused(Bytes::from(MALFORMED))
+    );
+}
+
 #[test]
 fn reusing_the_key_discards_the_failed_timer() {
     let mut run = Run::with_failed_timer();

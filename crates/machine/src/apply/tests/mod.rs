@@ -152,6 +152,8 @@ struct Notes {
     missing: Option<&'static str>,
     /// If set, every command runs this function instead of the default behavior.
     act: Option<Act>,
+    /// If set, every command is refused with this reply.
+    refusal: Option<&'static str>,
     /// If set, `migrate` from shape 1 to shape 2 returns a document of this size.
     grown_bytes: Option<usize>,
     /// Versions whose code has been deleted.
@@ -174,6 +176,9 @@ impl Applications for Notes {
         self.ready(manifest, code)?;
         let prefix = if manifest.tables[0].shape == Shape(2) { "2/" } else { "" };
         let trapped = |misuse| Ok(CallOutcome::Trapped(Trap::Misuse(misuse)));
+        if let (Some(refusal), Call::Apply { .. }) = (self.refusal, &call) {
+            return Ok(CallOutcome::Refused(Bytes::from(refusal)));
+        }
         if let (Some(act), Call::Apply { .. }) = (self.act, &call) {
             return match act(context) {
                 Ok(()) => Ok(CallOutcome::Done(Bytes::new())),

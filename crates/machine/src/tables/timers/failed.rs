@@ -10,9 +10,12 @@ use crate::log::codec::Codec;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
 use crate::tables::model::indexes::bounds::prefix_range;
-use crate::tables::model::json::quoted;
+use crate::tables::model::json::{self, quoted};
 use crate::tables::model::timers::{BY_KEY, TIMER_TABLE, failure_key, key_of, load_timer, parts, row_of};
-use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, Stop, TimeMs, limits, record};
+use crate::{
+    Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, Stop, TimeMs, limits, record,
+    truncate_middle,
+};
 
 /// The table name under which a [`Read::Scan`](crate::Read::Scan) lists an application's failed timers.
 pub const FAILED_TIMERS: &str = "/timers/failed";
@@ -26,6 +29,9 @@ const FUEL_DOUBLINGS: u64 = 6;
 /// new kind of row.
 const TRANSFERRED_MEMBER: &str = "\"/failure\":\"";
 
+/// The code with which the SDKs refuse a payload that they cannot parse.
+const MALFORMED: &str = "malformed";
+
 /// The last failure of a timer. Nodes compare it, so it contains no message that a later release could reword.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TimerFailure {
@@ -33,7 +39,7 @@ pub(super) struct TimerFailure {
     pub(super) attempts: u64,
     time: TimeMs,
     code: FailureCode,
-    /// The application's own panic message.
+    /// The application's own panic message, or its reason for refusing a malformed payload.
     panic: Option<String>,
 }
 record!(TimerFailure {
@@ -60,6 +66,25 @@ impl TimerFailure {
         }
     }
 
+    /// Returns the failure for a refusal with the code [`MALFORMED`], or `None` for any other refusal.
+    ///
+    /// It is stored as a failed upcast with a message, which a real one never has. A new failure code would be decoded
+    /// by only some nodes of a cluster that takes the timer over at level 3.
+    pub(super) fn malformed(previous: Option<TimerFailure>, refusal: &[u8], time: TimeMs) -> Option<TimerFailure> {
+        let text = |name: &str| json::member(refusal, name).and_then(json::text);
+        if text("code").as_deref() != Some(MALFORMED.as_bytes()) {
+            return None;
+        }
+        let reason = text("reason").unwrap_or_default();
+        Some(TimerFailure {
+            panic: Some(truncate_middle(
+                &String::from_utf8_lossy(&reason),
+                limits::REASON_BYTES_MAX,
+            )),
+            ..TimerFailure::new(previous, &Failure::new(FailureCode::CastFailed, ""), time)
+        })
+    }
+
     /// Returns the log time of the next attempt, unless a version switch or an operator brings it forward.
     pub(super) fn retry_at(&self) -> TimeMs {
         let needs_switch = matches!(
@@ -82,11 +107,15 @@ impl TimerFailure {
 
     fn to_json(&self, retry_at: TimeMs, timer: &[u8]) -> Bytes {
         let panic = self.panic.as_deref();
+        let (code, member) = if self.code == FailureCode::CastFailed && panic.is_some() {
+            (MALFORMED, "reason")
+        } else {
+            (self.code.name(), "panic")
+        };
         let head = format!(
-            "{{\"attempts\":{},\"code\":\"{}\",{}\"failed_at_ms\":{},\"retry_at_ms\":{},\"timer\":",
+            "{{\"attempts\":{},\"code\":\"{code}\",{}\"failed_at_ms\":{},\"retry_at_ms\":{},\"timer\":",
             self.attempts,
-            self.code.name(),
-            panic.map_or_else(String::new, |text| format!("\"panic\":{},", quoted(text))),
+            panic.map_or_else(String::new, |text| format!("\"{member}\":{},", quoted(text))),
             self.time.0,
             retry_at.0
         );

@@ -95,7 +95,8 @@ impl Machine {
         self.replace(&due_key(later, &timer.owner, &timer.key), Some(Bytes::new()), world)
     }
 
-    /// Runs the command of a dequeued timer. Stores the timer again if the command fails. A refusal is final.
+    /// Runs the command of a dequeued timer. Stores the timer again if the command fails or cannot parse its
+    /// payload. Any other refusal is final.
     fn run_command(
         &mut self,
         index: Index,
@@ -126,12 +127,16 @@ impl Machine {
         let outcome = reply.outcome;
         let retry = match &outcome {
             Outcome::Failed(failure) if self.catalog.has(Feature::FailedTimers) => {
-                let failure = TimerFailure::new(previous, failure, self.position.time);
-                self.keep_failed(application, key, document, &failure, world)?;
-                Some(failure)
+                Some(TimerFailure::new(previous, failure, self.position.time))
+            }
+            Outcome::Refused(refusal) if self.catalog.has(Feature::MalformedTimers) => {
+                TimerFailure::malformed(previous, refusal, self.position.time)
             }
             Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) | Outcome::SessionExpired => None,
         };
+        if let Some(failure) = &retry {
+            self.keep_failed(application, key, document, failure, world)?;
+        }
         if let Outcome::Applied(_) = outcome {
             self.end_hold(application, key, world)?;
         }

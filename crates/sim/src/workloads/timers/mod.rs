@@ -1,6 +1,7 @@
 //! A client sets, replaces and cancels timers of a native application, which records every firing in a table.
 //!
 //! From level 3 on, some timers fail for a while before they succeed, and the command that they run is internal.
+//! From level 4 on, some of them fail by refusing their payload as malformed.
 
 mod removal;
 
@@ -125,14 +126,20 @@ struct History {
     settled_below: u64,
     /// Whether the workload may set timers that fail. This requires all clusters to support retaining failed timers.
     may_fail: bool,
+    /// Whether all clusters also retain the timers that are refused as malformed.
+    may_refuse: bool,
 }
 
 impl History {
     async fn set(&mut self, context: &Context, client: &Client) {
-        self.may_fail = self.may_fail || all_have(context, Feature::FailedTimers).await;
+        if !self.may_fail {
+            self.may_refuse = all_have(context, Feature::MalformedTimers).await;
+            self.may_fail = self.may_refuse || all_have(context, Feature::FailedTimers).await;
+        }
         let fails = self.may_fail && context.below(3) == 0;
         let set = Set {
             failing_ms: if fails { context.below(FAILING_MS_MAX) } else { 0 },
+            refuses: self.may_refuse && self.next.is_multiple_of(2),
             id: self.next,
             key: context.below(KEYS),
             delay_ms: context.below(context.pick(&DELAYS_MS)),
@@ -179,6 +186,8 @@ struct Set {
     delay_ms: u64,
     /// Duration after the due time for which the timer's command fails.
     failing_ms: u64,
+    /// Whether the command fails by refusing its payload as malformed.
+    refuses: bool,
 }
 
 /// The application's record of one `set` command. Times are log times.
@@ -188,6 +197,7 @@ struct Alarm {
     key: u64,
     due_ms: u64,
     fails_until_ms: u64,
+    refuses: bool,
     /// Whether its key has a timer. Only the query sets this.
     has_timer: bool,
     /// Whether its timer was cancelled or replaced before it fired.
@@ -228,6 +238,7 @@ impl sdk::Application for Alarms {
                     key,
                     due_ms,
                     fails_until_ms: due_ms + set.failing_ms,
+                    refuses: set.refuses,
                     ..Alarm::default()
                 };
                 mark_cancelled(context, key)?;
@@ -241,12 +252,16 @@ impl sdk::Application for Alarms {
                 context.cancel(row_key(key));
             }
             "fire" => {
-                let mut fails = false;
+                let (mut fails, mut refuses) = (false, false);
                 update(context, command.json()?, |alarm| {
                     alarm.fired_ms.push(now);
                     fails = (alarm.due_ms..alarm.fails_until_ms).contains(&now);
+                    refuses = alarm.refuses;
                 })?;
-                if fails {
+                if fails && refuses {
+                    // The payload is a number, so this returns the SDK's own refusal.
+                    command.json::<String>()?;
+                } else if fails {
                     // Deleting from an unknown table is an invalid host call. It fails the command as a panic would,
                     // but prints nothing.
                     context.host().delete("missing", b"key");
