@@ -1,11 +1,12 @@
 //! Delivers the results of calls to their applications.
 
-use super::{CallFailure, CallResult, Request, Step, StoredCall, Update, load};
+use super::{CallFailure, CallResult, Request, Route, Step, StoredCall, Update, load};
 use crate::command::internal::Origin;
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, Cause, Decision, Failure, FailureCode, Index, Outcome, Reply, Stop, limits, refused, truncate_middle,
+    Catalog, Cause, Contract, Decision, Failure, FailureCode, Feature, Index, Outcome, Reply, Stop, limits, refused,
+    truncate_middle,
 };
 
 impl Catalog {
@@ -22,6 +23,17 @@ impl Catalog {
         self.serves()
             && self.active_version(application).is_some()
             && self.importing_applications().all(|(name, _)| name != application)
+    }
+
+    /// Returns whether the calls of a route must not be sent, because the active version does not accept their results.
+    #[must_use]
+    pub fn holds_calls(&self, route: &Route) -> bool {
+        let (Some((command, version)), Some(active)) = (&route.then, self.active_version(&route.application)) else {
+            return false;
+        };
+        let empty = Contract::default();
+        let contract = self.active_contract(&route.application).unwrap_or(&empty);
+        self.has(Feature::HeldCalls) && contract.upcasts_of(&active.manifest, command, *version).is_none()
     }
 }
 
@@ -48,6 +60,15 @@ impl Machine {
         // The leader sends the requests if the entry is accepted, so a call must not begin twice or after it has ended.
         for Update { call: named, .. } in updates.iter().filter(|update| matches!(update.step, Step::Begin)) {
             let stored = load(&*world.txn, &named.application, &named.key)?;
+            if stored
+                .as_ref()
+                .is_some_and(|call| self.catalog.holds_calls(&call.route))
+            {
+                return Ok(refused(
+                    "step_refused",
+                    "the active version does not accept a call's result",
+                ));
+            }
             let pending = stored.filter(|call| call.id == named.id && call.failure.is_none());
             if !pending.is_some_and(|call| call.is_unsent(&self.catalog.cluster.calls)) {
                 return Ok(refused("step_refused", "a call has already begun or ended"));

@@ -8,7 +8,7 @@ use environment::channel::mpsc;
 use environment::{Instant, timeout};
 use futures::future::{join4, select};
 use futures::{FutureExt, StreamExt};
-use machine::calls::{self, CallRef, GaveUp, Request, StoredCall};
+use machine::calls::{self, CallRef, GaveUp, Request, Route, StoredCall};
 use machine::limits::CALLS_OF_ENTRY_MAX;
 use machine::{Catalog, Commands, ReadError, StateRead};
 use tracing::debug;
@@ -147,6 +147,8 @@ impl Executor {
         }
         let (catalog, time) = (self.watch.catalog(), self.clocks.log_time());
         let policy = |application: &str, endpoint: &str| self.access(&catalog, application, endpoint);
+        let is_held = |route: &Route| catalog.holds_calls(route);
+        self.calls.schedule.lock().release(self.watch.now(), is_held);
         let expired = self.calls.schedule.lock().take_expired(time, &policy);
         expired
             .into_iter()
@@ -207,6 +209,7 @@ impl Executor {
                 Some(it) if self.access(&catalog, &call.application, &it.route.endpoint) == Access::Held => {
                     self.calls.schedule.lock().postpone(call.id, now);
                 }
+                Some(it) if catalog.holds_calls(&it.route) => self.calls.schedule.lock().hold(call.id, it.route),
                 _ => match stored.and_then(|stored| self.job(&catalog, call, &stored, sender)) {
                     // The receiver lives as long as the executor.
                     Some(job) => drop(jobs.send(job)),

@@ -5,12 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use environment::Instant;
-use machine::calls::{CallId, CallRef, Queued};
+use machine::calls::{CallId, CallRef, Queued, Route};
 use machine::{CallAttempts, OldestCall, TimeMs};
 
 /// The delay before the second attempt. It doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// The due time of a call that waits for its result handler. Its deadline still applies.
+const NEVER: Instant = Instant(Duration::MAX);
+const NO_HANDLER: &str = "held until a version of the application accepts its result";
 
 /// The leader's permission to send the calls of one application to one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +53,8 @@ pub(super) struct Schedule {
     lanes: BTreeMap<(String, String), Lane>,
     /// By endpoint.
     in_progress: BTreeMap<String, usize>,
+    /// The routes of the calls that wait for their result handlers.
+    held: BTreeSet<Route>,
 }
 
 fn lane_of(queued: &Queued) -> (String, String) {
@@ -128,6 +133,26 @@ impl Schedule {
         }
     }
 
+    /// Suspends a call whose result the active version does not accept, until [`Schedule::release`].
+    pub fn hold(&mut self, id: CallId, route: Route) {
+        self.held.insert(route);
+        self.postpone(id, NEVER);
+    }
+
+    /// Makes all held calls due if any of their routes is no longer held. The queue does not record routes, so the
+    /// executor must hold the calls of the other routes again.
+    pub fn release(&mut self, now: Instant, is_held: impl Fn(&Route) -> bool) {
+        if self.held.iter().all(is_held) {
+            return;
+        }
+        self.held.clear();
+        let held = self.calls.values().filter(|call| call.due == Some(NEVER));
+        let held: Vec<CallId> = held.map(|call| call.queued.call.id).collect();
+        for id in held {
+            self.postpone(id, now);
+        }
+    }
+
     /// Records a failed attempt, and schedules the next one after the backoff, but not before `earliest`.
     pub fn back_off(&mut self, id: CallId, error: String, now: Instant, earliest: Instant, random: u64) {
         let Some(call) = self.calls.get_mut(&id) else { return };
@@ -156,7 +181,7 @@ impl Schedule {
         };
         let open = self.lanes.iter().filter(|(key, _)| has_capacity(key));
         let (due, _, id) = open.filter_map(|(_, lane)| lane.due.first()).min()?;
-        Some((*due, *id))
+        (*due != NEVER).then_some((*due, *id))
     }
 
     /// Marks the next call that is due as in progress, and returns it.
@@ -170,6 +195,13 @@ impl Schedule {
 
     pub fn attempts(&self, id: CallId, now: Instant) -> Option<CallAttempts> {
         let call = self.calls.get(&id)?;
+        if call.due == Some(NEVER) {
+            return Some(CallAttempts {
+                failures: call.failures,
+                last_error: Some(NO_HANDLER.to_owned()),
+                next_in_ms: None,
+            });
+        }
         Some(CallAttempts {
             failures: call.failures,
             last_error: call.last_error.clone(),
@@ -273,6 +305,25 @@ mod tests {
             schedule.take_expired(TimeMs(100), policy),
             [queued(1, "denied", "x").call]
         );
+    }
+
+    #[test]
+    fn call_without_handler_waits_for_release() {
+        let mut schedule = schedule(&[("a", "x"); 2]);
+        let route = Route {
+            application: "a".to_owned(),
+            endpoint: "x".to_owned(),
+            then: Some(("done".to_owned(), 2)),
+        };
+        schedule.hold(CallId(0), route.clone());
+        schedule.release(START, |_| true);
+        assert_eq!(started(&mut schedule, OPEN), [1]);
+        assert!(schedule.next(OPEN).is_none());
+        assert_eq!(schedule.attempts(CallId(0), START).unwrap().next_in_ms, None);
+        schedule.release(START, |_| false);
+        assert_eq!(started(&mut schedule, OPEN), [0]);
+        schedule.hold(CallId(0), route);
+        assert_eq!(schedule.take_expired(TimeMs(100), OPEN), [queued(0, "a", "x").call]);
     }
 
     #[test]

@@ -29,6 +29,18 @@ impl Handle {
         if summary.calls.routes.is_empty() || !self.group.is_leader() || !catalog.serves() {
             return problems;
         }
+        for (route, counts) in &summary.calls.routes {
+            if let Some((command, version)) = &route.then
+                && counts.pending > 0
+                && catalog.holds_calls(route)
+            {
+                problems.push(ProblemKind::CallsDelayed.with(format!(
+                    "the calls of {} to {} are held until a version accepts their results with {command} (payload \
+                     version {version}): {} pending",
+                    route.application, route.endpoint, counts.pending
+                )));
+            }
+        }
         let oldest = self.calls.oldest();
         for ((application, endpoint), counts) in summary.calls.by_endpoint() {
             if counts.failed > 0 {

@@ -254,6 +254,58 @@ fn result_survives_a_revert_that_drops_its_command() {
     assert_eq!((run.call_counts(), run.table("notes").len()), ((0, 0), 1));
 }
 
+/// Returns a cluster that has reverted to a version without the payload version that the result of call `a` needs.
+fn with_reverted_handler(level: Level, has_begun: bool) -> Run {
+    let mut run = Run::at(level);
+    run.switch_with(1, calling(), |manifest| {
+        let (name, versions) = ("done".to_owned(), vec![1]);
+        manifest.commands.push(CommandSpec { name, versions });
+    });
+    let change = run.switch_to_calling(2);
+    run.act_once(|context| context.put(CALLS, b"a", br#"{"endpoint":"bank","then":"done","at_most_once":true}"#));
+    if has_begun {
+        assert_eq!(begin_call(&mut run, "a"), "done");
+    }
+    assert_eq!(run.step(change, Step::Revert), "done");
+    run
+}
+
+fn begin_call(run: &mut Run, key: &str) -> &'static str {
+    let (call, step) = (run.call_ref(key), calls::Step::Begin);
+    code_of(run.control(Body::UpdateCalls(vec![Update { call, step }])))
+}
+
+#[test]
+fn call_is_held_until_its_handler_returns() {
+    let mut run = with_reverted_handler(Level(4), false);
+    assert_eq!(begin_call(&mut run, "a"), "step_refused");
+    assert_eq!(run.call_counts(), (1, 0));
+    run.act_once(ONCE);
+    assert_eq!(begin_call(&mut run, "once"), "done", "other calls continue");
+    run.switch_to_calling(3);
+    assert_eq!(begin_call(&mut run, "a"), "done");
+}
+
+#[test]
+fn level_3_holds_no_call() {
+    let mut run = with_reverted_handler(Level(3), false);
+    assert_eq!(begin_call(&mut run, "a"), "done");
+}
+
+#[test]
+fn result_waits_until_its_handler_returns() {
+    for level in [Level(3), Level(4)] {
+        let mut run = with_reverted_handler(level, true);
+        let call = run.call_ref("a");
+        run.update_call(&call, response(201, b"paid"));
+        assert_eq!(run.call_counts(), (0, 1));
+        run.switch_to_calling(3);
+        let delivered = run.update_call(&call, calls::Step::Redeliver);
+        assert_eq!(delivered[0]["response"]["body"], "paid");
+        assert_eq!(run.call_counts(), (0, 0));
+    }
+}
+
 #[test]
 fn upgrade_cannot_drop_the_command_of_a_call() {
     let mut run = Run::calling();
