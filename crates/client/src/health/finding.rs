@@ -68,7 +68,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
         C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed | C::TaskFailing => Warning,
         C::BackupRetrying => Info,
         C::MigrationStalled | C::MigrationLagging | C::MigrationDiverged | C::MigrationTargetSilent => Warning,
-        C::RevertUnavailable | C::FinalizeIncomplete => Warning,
+        C::RevertUnavailable | C::FinalizeIncomplete | C::RowsUnreadable => Warning,
         C::MigrationBlocked
         | C::MemberUnreachable
         | C::MemberLagging
@@ -129,6 +129,10 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
+        C::RowsUnreadable => {
+            "see the rows with `seachange app show APP`, fix them or the conversion, and finalize a new version to \
+             repeat the conversion"
+        }
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

@@ -11,6 +11,10 @@ use crate::wire::{ChangeRecord, ClusterOverview, HealthCode, HealthFinding, Memb
 /// period, log time runs 10% slower than the clocks.
 const RECOVERY_FACTOR: u64 = 10;
 
+/// The codes of the blockers that report the progress of an index build, a move or a verification. Rows that stop such
+/// a scan have other codes.
+const PROGRESS_CODES: [&str; 4] = ["filled_index", "moved_rows", "rows_to_begin", "rows"];
+
 /// Returns the findings that make the cluster unhealthy. `metrics` is empty, or has one element per member.
 pub(super) fn problems(
     observations: &Observations,
@@ -154,7 +158,9 @@ fn digest_mismatch(members: &[MemberHealth]) -> Option<HealthFinding> {
 }
 
 fn blockers(change: &ChangeRecord) -> impl Iterator<Item = HealthFinding> {
-    change.blockers.iter().map(move |blocker| {
+    let blockers = change.blockers.iter();
+    let problems = blockers.filter(|blocker| !PROGRESS_CODES.contains(&blocker.code.as_str()));
+    problems.map(move |blocker| {
         let (id, application) = (change.id, &change.application);
         let cause = format!("change {id} of {application} is blocked: {}", blocker.what);
         HealthFinding {

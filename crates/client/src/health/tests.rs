@@ -171,6 +171,18 @@ fn findings_name_their_application() {
 }
 
 #[test]
+fn scan_progress_is_not_a_finding() {
+    for (code, count) in [("filled_index", 0), ("moved_rows", 0), ("rows", 0), ("unfit_rows", 1)] {
+        let change = json!({
+            "id": 5, "kind": "application", "application": "ledger", "to": 2, "stage": "ready", "finalize": false,
+            "blockers": [{"since_ms": 0, "code": code, "what": "why"}], "readiness": [], "history": []
+        });
+        let findings = check(|it| it.changes = vec![serde_json::from_value(change.clone()).unwrap()]);
+        assert_eq!(findings.len(), count, "{code}");
+    }
+}
+
+#[test]
 fn old_level_needs_no_timer_count() {
     let findings = check(|it| {
         it.first.level = FAILED_TIMERS_LEVEL - 1;
@@ -359,5 +371,5 @@ fn guide_lists_every_code_with_its_severity() {
     // `Unrecognised` keeps its released number, so newer codes follow it.
     codes.push(Unrecognised as usize);
     codes.sort_unstable();
-    assert_eq!(codes, (0..=TaskFailing as usize).collect::<Vec<_>>());
+    assert_eq!(codes, (0..=RowsUnreadable as usize).collect::<Vec<_>>());
 }

@@ -1,4 +1,5 @@
-//! The conditions that a node reports although they do not keep it from serving: expiring credentials, and waits.
+//! The conditions that a node reports although they do not keep it from serving: expiring credentials, unreadable
+//! rows, and waits.
 
 use client::wire::{HealthCode, NodeProblem, NodeStatus, Role};
 use machine::{Catalog, LeaderWait, LeaderWaitKind, Stage};
@@ -12,6 +13,7 @@ pub(super) fn of_node(api: &Api, own: &NodeStatus) -> Vec<NodeProblem> {
     let mut notices = expiry::warnings(api, &catalog, &own.name);
     if own.role == Role::Leader {
         notices.extend(waiting_changes(api, &catalog));
+        notices.extend(unreadable_rows(&catalog));
         notices.extend(api.cluster.leader_waits().into_iter().map(leader_wait));
     }
     notices.extend(quiet_period(api, &catalog, &own.name));
@@ -36,6 +38,27 @@ fn waiting_changes(api: &Api, catalog: &Catalog) -> Vec<NodeProblem> {
     notices
         .map(|cause| NodeProblem::new(HealthCode::ChangeWaiting, cause))
         .collect()
+}
+
+/// Returns a notice for each table whose conversion to its active shape has failed for some rows. It quotes no row,
+/// because the caller may not be allowed to read the table.
+fn unreadable_rows(catalog: &Catalog) -> Vec<NodeProblem> {
+    let mut notices = Vec::new();
+    let all = catalog.conversions.iter();
+    for (application, conversions) in all.filter(|(name, _)| catalog.serves_application(name)) {
+        let active = catalog.active_version(application);
+        for (table, conversion) in conversions {
+            let spec = active.and_then(|version| version.manifest.table(table));
+            if conversion.failed > 0 && spec.is_some_and(|spec| spec.shape == conversion.to) {
+                let cause = format!(
+                    "{} of the rows in table {table} of {application} could not be converted to shape {}",
+                    conversion.failed, conversion.to.0
+                );
+                notices.push(NodeProblem::new(HealthCode::RowsUnreadable, cause));
+            }
+        }
+    }
+    notices
 }
 
 fn leader_wait(wait: LeaderWait) -> NodeProblem {

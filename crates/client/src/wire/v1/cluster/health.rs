@@ -176,6 +176,8 @@ pub enum HealthCode {
     // `serde(other)` must be last, so explicit numbers preserve the released discriminant of `Unrecognised`.
     /// A background task of a node has recently panicked, and is restarted with a back-off.
     TaskFailing = 52,
+    /// A background conversion has found rows that cannot be converted to the active shape.
+    RowsUnreadable = 53,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

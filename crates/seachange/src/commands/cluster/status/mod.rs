@@ -70,7 +70,9 @@ fn blocks_restart(finding: &HealthFinding) -> bool {
     let is_expiry = matches!(finding.code, C::CertificateExpiring | C::CaExpiring | C::TokenExpiring);
     let is_backup = matches!(finding.code, C::BackupLagging | C::BackupGap);
     let is_calls = matches!(finding.code, C::CallsFailed | C::CallsDelayed);
-    finding.severity != HealthSeverity::Info && !is_timers && !is_calls && !is_expiry && !is_backup
+    // Unreadable rows are the same on every node, so stopping one changes nothing.
+    let is_rows = finding.code == C::RowsUnreadable;
+    finding.severity != HealthSeverity::Info && !is_timers && !is_rows && !is_calls && !is_expiry && !is_backup
 }
 
 /// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.
