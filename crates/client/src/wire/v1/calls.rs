@@ -91,7 +91,7 @@ pub struct CallRecord {
     pub deadline_ms: u64,
     /// The number of failed attempts by the current leader.
     pub failed_attempts: u32,
-    /// The reason why the last of them failed.
+    /// The reason why the last of them failed. If the call is held, this is a message that starts with `held`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
     /// The time until the next attempt of a pending call, unless one is in progress.

@@ -115,6 +115,7 @@ fn state_of(call: &CallRecord) -> String {
         },
         (Some(failure), _) if failure.message.is_empty() => format!("failed: {}", failure.code),
         (Some(failure), _) => format!("failed: {}: {}", failure.code, failure.message),
+        (None, Some(reason)) if reason.starts_with("held ") => reason.clone(),
         (None, Some(error)) => format!("pending: attempt {} failed: {error}", call.failed_attempts),
         (None, None) => "pending".to_owned(),
     };
