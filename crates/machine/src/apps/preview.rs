@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::breaks::{broken_events, dropped_commands, tables_dropped};
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
 use crate::tables::moves;
+use crate::tables::remainders::Purpose;
 use crate::{
     Aspect, Break, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan,
     Safeguards, TableIndex, Upcast, Version,
@@ -83,6 +84,8 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
     if let Some(before) = before {
         warn(before, plan, safeguards, &mut checks);
+        report_revert_losses(catalog, before, plan, safeguards, &mut checks);
+        report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
@@ -197,6 +200,71 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
             "if only version {new} traps on a command, the command fails and the change is not reverted automatically"
         );
         checks.push(warning("way_back", what));
+    }
+}
+
+/// Describes the values that a revert can lose because the cluster retains no remainders.
+fn describe_revert_losses(
+    catalog: &Catalog,
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Option<String> {
+    if plan.finalize || catalog.has(Feature::Remainders) {
+        return None;
+    }
+    let (old, new) = (before.version, plan.manifest.version);
+    let tables = plan.manifest.tables.iter();
+    let reshaped = tables.filter(|table| before.table(&table.name).is_some_and(|it| it.shape != table.shape));
+    let mut affected: BTreeSet<&str> = reshaped.map(|table| table.name.as_str()).collect();
+    let moved = moves::planned(catalog, plan, safeguards.moves());
+    affected.extend(moved.iter().map(|one| one.from.as_str()));
+    if affected.is_empty() {
+        return None;
+    }
+    let rows = if moved.is_empty() {
+        ""
+    } else {
+        ", and rows that no move copies back are lost"
+    };
+    Some(format!(
+        "rows of table {} that version {new} writes can lose the values that version {old} cannot represent and the \
+         fields that version {new} drops{rows}",
+        Vec::from_iter(affected).join(", ")
+    ))
+}
+
+/// Adds a warning if a revert can lose values.
+fn report_revert_losses(
+    catalog: &Catalog,
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
+    if let Some(losses) = describe_revert_losses(catalog, before, plan, safeguards) {
+        let what = format!(
+            "if the change is reverted, {losses}. To retain them, first raise the cluster to level {} (seachange level \
+             raise)",
+            Feature::Remainders.level()
+        );
+        checks.push(warning("remainders", what));
+    }
+}
+
+/// Reports the tables that have a store for a reverted version. This is not a warning, because the store may be empty.
+fn report_reverted_values(catalog: &Catalog, name: &str, checks: &mut Vec<Check>) {
+    let stores = catalog.stores(name).iter();
+    let reverted = stores.filter(|store| matches!(catalog.purpose_of(name, store), Some(Purpose::Reverted)));
+    // The values of a retained table may be those of the last version that declared it.
+    for store in reverted.filter(|store| store.rows_of().is_none_or(|id| !catalog.keeps_rows(name, id))) {
+        let (table, version) = (&store.table, store.version);
+        let what = format!(
+            "any values that the reverted version {version} left in table {table} are restored if the new version has \
+             the same layout; `seachange app remainders {name} {table}` lists them, and marks the rows that have \
+             changed since"
+        );
+        checks.push(verdict("remainders", &what, Ok(())));
     }
 }
 
@@ -366,10 +434,7 @@ fn steps(
         steps.push(step("switch", what, undo));
         return steps;
     }
-    let undo = format!(
-        "revert the change: version {} is active again from the next entry, and retains every acknowledged write",
-        before.version
-    );
+    let undo = describe_revert(catalog, before, plan, safeguards);
     steps.push(step("switch", what, &undo));
     if let Some(retained) = describe_safeguards(before, plan, safeguards) {
         let undo = match safeguards.confirm_within_ms {
@@ -381,6 +446,15 @@ fn steps(
     let what = "when you finalize the change, it can no longer be reverted";
     steps.push(step("finalize", what.into(), "not possible"));
     steps
+}
+
+fn describe_revert(catalog: &Catalog, before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> String {
+    let writes = match describe_revert_losses(catalog, before, plan, safeguards) {
+        Some(losses) => format!("but {losses}"),
+        None => "and retains every acknowledged write".to_owned(),
+    };
+    let old = before.version;
+    format!("revert the change: version {old} is active again from the next entry, {writes}")
 }
 
 fn describe_plan(before: Option<&Manifest>, manifest: &Manifest) -> String {

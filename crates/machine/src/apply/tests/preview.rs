@@ -245,3 +245,33 @@ fn breaking_change_requires_recorded_reason() {
     assert_eq!(run.step(change, Step::Switch), "done");
     assert_eq!(run.outcome("refuse", "a"), "failed unknown_command");
 }
+
+#[test]
+fn lossy_revert_warns_below_level_4() {
+    for (level, manifest, finalize, warns) in [
+        (3, Run::manifest(2, 2, &[1]), false, true),
+        (3, Run::manifest(2, 2, &[1]), true, false),
+        (3, Run::manifest(2, 1, &[]), false, false),
+        (4, Run::manifest(2, 2, &[1]), false, false),
+    ] {
+        let mut run = Run::at(Level(level));
+        run.switched(1, 1, &[]);
+        let preview = preview_of(&run, &plan_of(manifest, finalize), Safeguards::default());
+        let has_warning = findings(&preview).contains(&("remainders", Verdict::Warning));
+        let names_table = preview.steps.iter().any(|step| step.undo.contains("table notes"));
+        assert_eq!((has_warning, names_table), (warns, warns), "{preview:?}");
+    }
+}
+
+#[test]
+fn preview_reports_reverted_values() {
+    let mut run = Run::at(Level(4));
+    run.switched(1, 1, &[]);
+    let change = run.switched(2, 2, &[1]);
+    run.outcome("put", "a two");
+    assert_eq!(run.step(change, Step::Revert), "done");
+    let preview = preview_of(&run, &plan_of(Run::manifest(3, 2, &[1]), false), ON_TRAP);
+    assert_eq!(findings(&preview), []);
+    let check = preview.checks.iter().find(|check| check.name == "remainders").unwrap();
+    assert!(check.what.contains("app remainders notes notes"), "{check:?}");
+}
