@@ -10,8 +10,11 @@ use machine::{Feature, LEVEL_MAX, Level};
 use seachange::demo::local_cluster::LocalCluster;
 
 use super::{Release, V0_2_0, V0_3_0, install, ok, open_account};
-use crate::binary::{app, program, start_cluster};
+use crate::binary::{CommandLine, app, program, start_cluster};
+use crate::calls::Receiver;
 use crate::served::json_of;
+use crate::timers::Alarm;
+use crate::wait::until;
 
 /// The level of the oldest release that is tested here.
 const RELEASED_LEVEL: Level = Level(2);
@@ -117,6 +120,21 @@ const STEPS: &[Step] = &[
         features: &[Feature::TieredStorage],
         run: |cluster| Box::pin(shrink_segments(cluster)),
     },
+    Step {
+        name: "hotfix",
+        features: &[Feature::Remainders, Feature::ConversionRoutes],
+        run: |cluster| Box::pin(revert_and_hotfix(cluster)),
+    },
+    Step {
+        name: "malformed",
+        features: &[Feature::MalformedTimers],
+        run: |cluster| Box::pin(fail_malformed_timer(cluster)),
+    },
+    Step {
+        name: "held",
+        features: &[Feature::HeldCalls],
+        run: |cluster| Box::pin(hold_call(cluster)),
+    },
     // This step leaves a single node.
     Step {
         name: "recovery",
@@ -191,7 +209,7 @@ async fn drain(cluster: &mut LocalCluster) {
 }
 
 async fn timers(cluster: &mut LocalCluster) {
-    let alarm = crate::timers::Alarm::new(1, "{ name = 'ring', versions = [2], internal = true }");
+    let alarm = Alarm::new(1, "{ name = 'ring', versions = [2], internal = true }");
     ok(program(), cluster, &["app", "install", alarm.path()]);
     for (key, command) in [("1", "ring"), ("2", "missing")] {
         let timer = format!(r#"{{"at_ms":1,"command":"{command}"}}"#);
@@ -208,15 +226,69 @@ async fn timers(cluster: &mut LocalCluster) {
     ok(program(), cluster, &["app", "timers", "retry", "alarm", "2"]);
 }
 
-/// Leaves calls to one endpoint paused, and an aborted installation of a version that lists an endpoint.
+/// Installs a version that lists an endpoint, and leaves calls to that endpoint paused.
 async fn declare_endpoint(cluster: &mut LocalCluster) {
-    use seachange::commands::apps::package::{Package, PlanOptions};
-    let options = client::Options::new(cluster.addresses());
-    let admin = client::Admin::new(environment::real::environment(), options).unwrap();
-    let package = Package::read(&app("caller-wat"), false).unwrap();
-    let change = package.plan(&admin, &PlanOptions::FINALIZE).await.unwrap();
-    ok(program(), cluster, &["change", "abort", &change.to_string()]);
+    install(program(), cluster, "caller-wat");
     ok(program(), cluster, &["call", "pause", "receiver"]);
+}
+
+/// Leaves an unsent call whose handler only a reverted version has.
+async fn hold_call(cluster: &mut LocalCluster) {
+    let line = CommandLine::of(cluster);
+    let next = crate::tables::package("caller-wat", "caller.wasm", |manifest| {
+        manifest.replace("version = 1", "version = 2") + "\n[[commands]]\nname = 'report'\ninternal = true\n"
+    });
+    let change = line.json(&["app", "upgrade", "caller", next.path().to_str().unwrap()]);
+    crate::calls::call(&line, "held", serde_json::json!({"then": "report"}));
+    line.ok(&["change", "revert", &change["id"].to_string()]);
+}
+
+/// Reverts a shape change in a second ledger, and deploys the old code again, which does not convert that shape.
+async fn revert_and_hotfix(cluster: &mut LocalCluster) {
+    let line = CommandLine::of(cluster);
+    let [first, second, hotfix] = [("ledger-1", 1), ("ledger-2", 2), ("ledger-1", 3)].map(|(example, version)| {
+        crate::tables::package(example, "ledger.wasm", |manifest| {
+            manifest
+                .replace("\"ledger\"", "\"savings\"")
+                .replace("ledger.transfers", "savings.transfers")
+                .replace("version = 1", &format!("version = {version}"))
+        })
+    });
+    line.ok(&["app", "install", first.path().to_str().unwrap()]);
+    let change = line.json(&["app", "upgrade", "savings", second.path().to_str().unwrap()]);
+    line.ok(&["send", "savings", "open", r#"{"id":"a","owner":"Ada L","balance":7}"#]);
+    line.ok(&["change", "revert", &change["id"].to_string()]);
+    line.ok(&[
+        "app",
+        "upgrade",
+        "savings",
+        hotfix.path().to_str().unwrap(),
+        "--finalize",
+    ]);
+    assert_eq!(json_of(&line.ok(&["get", "savings", "accounts", "a"]))["balance"], 7);
+}
+
+/// Leaves a failed timer whose command refuses its payload as the SDKs do if they cannot parse it.
+async fn fail_malformed_timer(cluster: &mut LocalCluster) {
+    let refusal = r#"{"code":"malformed","reason":"unexpected payload"}"#;
+    let data = format!(r#"(data (i32.const 64) "\01" {refusal:?}) (data"#);
+    let output = (64_u64 << 32) + 1 + refusal.len() as u64;
+    let reply = format!("(select (call $empty_reply) (i64.const {output}) (local.get $is_set))");
+    let source = include_str!("../../formats/alarm/alarm.wat")
+        .replacen("(data", &data, 1)
+        .replacen("(call $empty_reply)", &reply, 1);
+    let package = Alarm::new(1, "{ name = 'ring' }");
+    let directory = Path::new(package.path());
+    std::fs::write(directory.join("alarm.wasm"), wat::parse_str(source).unwrap()).unwrap();
+    let manifest = std::fs::read_to_string(directory.join("manifest.toml")).unwrap();
+    std::fs::write(directory.join("manifest.toml"), manifest.replace("'alarm'", "'strict'")).unwrap();
+
+    let line = CommandLine::of(cluster);
+    line.ok(&["app", "install", package.path()]);
+    let timer = r#"{"at_ms":1,"command":"ring"}"#;
+    line.ok(&["send", "strict", "set", timer, "--payload-version", "1"]);
+    let has_failed = || !line.ok(&["app", "timers", "failed", "strict"]).is_empty();
+    until(&environment::real::environment(), "a failed timer", has_failed).await;
 }
 
 /// Copies an application from another cluster, and starts a journal of the ledger.
@@ -244,7 +316,7 @@ async fn grant_collection(cluster: &mut LocalCluster) {
         directory.path().join("token").display().to_string(),
     );
     let begin = ["access", "begin", "--data", &data, "--write", &token];
-    crate::binary::CommandLine::at(node.http().to_owned()).ok(&begin);
+    CommandLine::at(node.http().to_owned()).ok(&begin);
     let grant = "send documents write.books";
     ok(
         program(),
@@ -363,7 +435,10 @@ async fn command_line_of_0_3_0_works_with_new_features() {
 async fn check(release: Release) {
     let old = release.program();
     let environment = environment::real::environment();
-    let mut cluster = start_cluster(program(), 3, &crate::kafka::PORT, &environment).await;
+    let receiver = Receiver::start(|_, _| None).await;
+    let endpoints = receiver.endpoints_file("caller");
+    let flags = [crate::kafka::PORT, ["--endpoints-file", endpoints.as_str()]].concat();
+    let mut cluster = start_cluster(program(), 3, &flags, &environment).await;
     install(&old, &cluster, "ledger-1");
     open_account(&old, &cluster, "bank");
     ok(&old, &cluster, &["topic", "create", "orders"]);
