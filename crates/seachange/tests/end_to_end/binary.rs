@@ -158,7 +158,8 @@ impl CommandLine {
     pub fn fails(&self, code: i32, arguments: &[&str]) -> String {
         let result = self.run(arguments);
         assert_eq!(result.code, code, "{arguments:?}: {result:?}");
-        assert!(result.err.starts_with("seachange: "), "{result:?}");
+        let error = result.err.lines().find(|line| !line.starts_with("warning: "));
+        assert!(error.is_some_and(|line| line.starts_with("seachange: ")), "{result:?}");
         result.err
     }
 

@@ -71,3 +71,73 @@ async fn dry_run_without_quorum_exits_with_3() {
     }
     cluster.stop().await;
 }
+
+/// Installs a small application, and returns the package of its next version.
+fn install_counter(line: &CommandLine) -> tempfile::TempDir {
+    line.install("counter-wat");
+    crate::tables::package("counter-wat", "counter.wasm", |manifest| {
+        manifest.replace("version = 1", "version = 2")
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_prints_dry_run_warnings() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let next = install_counter(&line);
+    let upgrade = ["app", "upgrade", "counter", next.path().to_str().unwrap(), "--finalize"];
+    let dry_run = line.dry_run(5, &upgrade);
+    let result = line.run(&upgrade);
+    assert_eq!(result.code, 0, "{result:?}");
+    for check in dry_run.checks.iter().filter(|check| check.verdict == Verdict::Warning) {
+        assert_mentions(&result.err, &[&check.what]);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_upgrade_rejects_other_options() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let next = install_counter(&line);
+    let upgrade = ["app", "upgrade", "counter", next.path().to_str().unwrap()];
+    let accepts = |flags: &[&str]| line.ok(&[&upgrade[..], flags].concat());
+    let rejects = |flags: &[&str]| line.error(6, "blocked", &[&upgrade[..], flags].concat());
+
+    let rehearsed = [&upgrade[..], &["--rehearse", "1000,1-in-1", "--json"]].concat();
+    let mut first = line.follow(&rehearsed);
+    let id = first.json()["id"].to_string();
+    let mut second = line.follow(&rehearsed);
+    assert_eq!(second.json()["id"].to_string(), id);
+    first.kill();
+    second.kill();
+    for flags in [
+        &["--finalize"][..],
+        &["--rehearse", "5"],
+        &["--rehearse", "1000", "--only-rehearse"],
+    ] {
+        assert_mentions(&rejects(flags), &[&format!("change abort {id}")]);
+    }
+    line.ok(&["change", "abort", &id]);
+
+    let planned = ["--confirm-within", "1h", "--refusals-max", "3"];
+    accepts(&planned);
+    let id = line.last_change().id.to_string();
+    for flags in [&planned[..], &[], &["--rehearse", "5", "--verify-data"]] {
+        accepts(flags);
+    }
+    for flags in [
+        &["--finalize"][..],
+        &["--confirm-within", "2h"],
+        &["--refusals-max", "4"],
+        &["--no-revert-on-trap"],
+    ] {
+        assert_mentions(&rejects(flags), &[flags[0], &id]);
+    }
+    line.ok(&["change", "confirm", &id]);
+    accepts(&planned);
+    line.ok(&["change", "finalize", &id]);
+    accepts(&planned);
+    accepts(&["--finalize"]);
+    cluster.stop().await;
+}

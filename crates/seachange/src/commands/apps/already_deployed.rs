@@ -10,8 +10,8 @@ use super::package::{Package, PackagedCode};
 pub(super) enum AlreadyDeployed {
     /// The version is active. Contains the change that activated it, if that can still be reverted.
     Active(Option<Box<ChangeRecord>>),
-    /// The change with this id is deploying the version.
-    InProgress(u64),
+    /// This change is deploying the version.
+    InProgress(Box<ChangeRecord>),
 }
 
 /// Looks for a version that is identical to the package. Returns `None` if the cluster does not have it, or has retired
@@ -39,7 +39,7 @@ pub(super) async fn find(
     }
     let Some(id) = app.change else { return Ok(None) };
     let change = admin.change(id).await?;
-    Ok((change.to == version).then_some(AlreadyDeployed::InProgress(id)))
+    Ok((change.to == version).then(|| AlreadyDeployed::InProgress(Box::new(change))))
 }
 
 fn is_same(manifest: &AppManifest, code: &CodeSource, package: &Package) -> bool {

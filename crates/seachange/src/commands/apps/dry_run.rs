@@ -1,5 +1,5 @@
-//! Checks a plan without applying it. `app install|upgrade --dry-run` prints all results, and a real run stops on the
-//! blocking ones.
+//! Checks a plan without applying it. `app install|upgrade --dry-run` prints all results, and a real run prints the
+//! warnings and stops on the blocking ones.
 
 use client::Admin;
 use client::wire::{Code, Forecast, LinkedVersion, Member, PlanCheck, PlanPreview, Status, Verdict};
@@ -45,20 +45,22 @@ pub async fn require(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let mut report = check_plan(admin, package, options).await?;
-    if package.code == PackagedCode::Native {
-        for check in check_members(admin, package, environment).await? {
-            report.add(check);
-        }
+    let members = match check_members(admin, package, environment).await {
+        Ok(checks) => checks,
+        Err(error) if package.code == PackagedCode::Native => return Err(error),
+        // These checks never reject a module, so their failure must not either.
+        Err(error) => vec![node_check(
+            Verdict::Warning,
+            format!("the nodes could not be checked: {error}"),
+        )],
+    };
+    for check in members {
+        report.add(check);
     }
     let refused = report.checks.iter().filter(|check| check.verdict == Verdict::Refused);
     let reasons: Vec<&str> = refused.map(|check| check.what.as_str()).collect();
     if reasons.is_empty() {
-        let is_shown = |check: &&PlanCheck| match check.name.as_str() {
-            "timers" | timer_versions::CHECK => true,
-            "fields" => check.verdict == Verdict::Warning,
-            _ => false,
-        };
-        for check in report.checks.iter().filter(is_shown) {
+        for check in report.checks.iter().filter(|check| check.verdict == Verdict::Warning) {
             output::progress(format!("warning: {}", output::one_line(&check.what)));
         }
         return Ok(());

@@ -11,7 +11,7 @@ use super::already_deployed::{self, AlreadyDeployed};
 use super::change_progress::Watch;
 use super::package::{Package, PackagedCode, PlanOptions};
 use super::rehearsal::RehearsalFlags;
-use super::{dry_run, trial};
+use super::{dry_run, repeated, trial};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::exit::{CliError, Exit};
 use crate::cli::output;
@@ -93,7 +93,7 @@ impl InstallArguments {
         let list = admin.apps().await?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
             if let Some(again) = already_deployed::find(&admin, app, &package).await? {
-                return resume_existing(again, &admin, &package, false, &self.cluster, &environment).await;
+                return resume_existing(again, &admin, &package, None, &self.cluster, &environment).await;
             }
             if let Some(version) = app.in_force {
                 return Err(already_installed_error(version, &package, &self.directory).into());
@@ -126,15 +126,6 @@ impl UpgradeArguments {
         let admin = self.cluster.admin(&environment)?;
         let list = admin.apps().await?;
         let app = list.apps.iter().find(|app| app.name == self.app);
-        if let Some(app) = app
-            && let Some(again) = already_deployed::find(&admin, app, &package).await?
-        {
-            return resume_existing(again, &admin, &package, self.finalize, &self.cluster, &environment).await;
-        }
-        if app.and_then(|app| app.in_force).is_none() {
-            let remedy = format!("To install it: seachange app install {}", self.directory.display());
-            return Err(CliError::new(Exit::Blocked, format!("{} is not installed", self.app), remedy).into());
-        }
         let options = PlanOptions {
             finalize: self.finalize,
             confirm_within: self.confirm_within,
@@ -144,6 +135,25 @@ impl UpgradeArguments {
             rehearse: self.rehearsal.into_request(),
             verify_data: self.verify_data,
         };
+        if let Some(app) = app
+            && let Some(again) = already_deployed::find(&admin, app, &package).await?
+        {
+            if self.only_rehearse
+                && let AlreadyDeployed::InProgress(change) = &again
+            {
+                let what = format!(
+                    "cannot start a rehearsal: change {} to this version is in progress",
+                    change.id
+                );
+                let remedy = format!("Run `seachange change abort {}`, and try again.", change.id);
+                return Err(CliError::new(Exit::Blocked, what, remedy).into());
+            }
+            return resume_existing(again, &admin, &package, Some(&options), &self.cluster, &environment).await;
+        }
+        if app.and_then(|app| app.in_force).is_none() {
+            let remedy = format!("To install it: seachange app install {}", self.directory.display());
+            return Err(CliError::new(Exit::Blocked, format!("{} is not installed", self.app), remedy).into());
+        }
         if self.dry_run {
             return dry_run::run(&admin, &package, &options, &self.cluster, &environment).await;
         }
@@ -155,17 +165,20 @@ impl UpgradeArguments {
 }
 
 /// Handles a version that was already submitted, without planning it again. If its change is still in progress, waits
-/// for it.
+/// for it. `options` are those of an upgrade, which the change must satisfy.
 async fn resume_existing(
     again: AlreadyDeployed,
     admin: &Admin,
     package: &Package,
-    finalize: bool,
+    options: Option<&PlanOptions>,
     flags: &ClusterFlags,
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let change = match again {
         AlreadyDeployed::Active(Some(change)) => {
+            if let Some(options) = options {
+                repeated::require_options(admin, &change, options).await?;
+            }
             if flags.json {
                 output::json(&change)?;
             }
@@ -177,14 +190,26 @@ async fn resume_existing(
             let text = format!("{name} version {version} is already active: there is nothing to do");
             return flags.print(&result, text);
         }
-        AlreadyDeployed::InProgress(id) => {
+        AlreadyDeployed::InProgress(change) => {
+            if let Some(options) = options {
+                repeated::require_options(admin, &change, options).await?;
+            }
+            let id = change.id;
             if !flags.json {
                 output::line(format!("change {id} to this version is already in progress"))?;
             }
             let watch = Watch::deployment(flags.json, environment);
-            watch
-                .until(admin, id, |change| is_done(change, finalize && change.finalize))
-                .await?
+            let change = watch
+                .until(admin, id, |change| is_done(change, change.finalize))
+                .await?;
+            if let Some(options) = options {
+                // A change's record shows its deadline and its verification only once they have taken effect.
+                repeated::require_options(admin, &change, options).await?;
+                if options.verify_data && change.verified.is_empty() {
+                    return Err(repeated::conflict(&change, &["--verify-data"]).into());
+                }
+            }
+            change
         }
     };
     conclude(&change, flags, environment)

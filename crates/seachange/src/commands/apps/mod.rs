@@ -15,6 +15,7 @@ pub mod package;
 mod project;
 mod rehearsal;
 mod remove;
+mod repeated;
 mod sdk_sources;
 mod show;
 mod test;

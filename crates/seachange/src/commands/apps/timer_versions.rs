@@ -5,7 +5,7 @@ use client::wire::{AppManifest, CommandDeclaration, PlanCheck, Verdict};
 use machine::{Feature, TIMER_VERSION_PREFIX, TIMERS};
 
 /// The name of the check in a dry run.
-pub(super) const CHECK: &str = "timer_versions";
+const CHECK: &str = "timer_versions";
 
 /// Returns a warning if the module's timers may run with the wrong payload version.
 pub(super) async fn check(admin: &Admin, manifest: &AppManifest, module: &[u8]) -> anyhow::Result<Option<PlanCheck>> {

@@ -1,0 +1,88 @@
+//! Compares the options of a repeated upgrade with its open change, whose options cannot be modified.
+
+use client::Admin;
+use client::wire::{ChangeEvent, ChangeRecord, RehearsalRequest, Stage};
+
+use super::package::PlanOptions;
+use crate::cli::exit::{CliError, Exit};
+
+/// Nodes convert a deadline from log time to wall-clock time with an estimate that is rounded to seconds.
+const DEADLINE_TOLERANCE_MS: u128 = 2000;
+
+/// Fails if the change lacks a requested option that would still have an effect.
+pub(super) async fn require_options(admin: &Admin, change: &ChangeRecord, options: &PlanOptions) -> anyhow::Result<()> {
+    let is_switched = match change.stage {
+        Stage::Preparing | Stage::Ready => false,
+        Stage::Switched => true,
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => return Ok(()),
+    };
+    let planned = change.rehearsal.as_ref().map(|it| normalized(&it.asked));
+    let is_other_rehearsal = options.rehearse.is_some() && options.rehearse.as_ref().map(normalized) != planned;
+    let is_other_threshold = options.refusals_max.is_some() && options.refusals_max != change.refusals_max;
+    let is_other_deadline = is_switched && !has_deadline(admin, change, options).await?;
+    let compared = [
+        ("--finalize", options.finalize != change.finalize),
+        ("--confirm-within", is_other_deadline),
+        (
+            "--no-revert-on-trap",
+            options.no_revert_on_trap && change.reverts_on_trap,
+        ),
+        ("--refusals-max", is_other_threshold),
+        ("--rehearse", !is_switched && is_other_rehearsal),
+    ];
+    let differing = compared.into_iter().filter(|(_, differs)| *differs);
+    let flags: Vec<&str> = differing.map(|(flag, _)| flag).collect();
+    if flags.is_empty() {
+        return Ok(());
+    }
+    Err(conflict(change, &flags).into())
+}
+
+/// Returns the error for a change that differs from the request in the given flags.
+pub(super) fn conflict(change: &ChangeRecord, flags: &[&str]) -> CliError {
+    let (id, name, version) = (change.id, &change.application, change.to);
+    let what = format!(
+        "the options were not applied: change {id} to {name} version {version} is already {}, and its plan differs in {}",
+        change.stage,
+        flags.join(", ")
+    );
+    let remedy = match change.stage {
+        Stage::Preparing | Stage::Ready => format!("Run `seachange change abort {id}`, and repeat the upgrade."),
+        Stage::Switched if flags.contains(&"--finalize") => {
+            format!("To make the upgrade permanent: seachange change finalize {id}")
+        }
+        Stage::Switched => format!("To use these options, run `seachange change revert {id}`, and repeat the upgrade."),
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => format!("For details: seachange change show {id}"),
+    };
+    CliError::new(Exit::Blocked, what, remedy)
+}
+
+/// Returns whether a switched change satisfies `--confirm-within`. A confirmed change always does.
+async fn has_deadline(admin: &Admin, change: &ChangeRecord, options: &PlanOptions) -> anyhow::Result<bool> {
+    let Some(within) = options.confirm_within else {
+        return Ok(true);
+    };
+    let Some(deadline_ms) = change.confirm_by_ms else {
+        // Events of level 1 have no code of their own.
+        let is_confirmation = |event: &ChangeEvent| event.code == "confirmed" || event.what.starts_with("confirmed");
+        return Ok(change.history.iter().any(is_confirmation));
+    };
+    let Some(switch) = change.history.iter().find(|it| Some(it.index) == change.switch_index) else {
+        return Ok(true);
+    };
+    let planned = u128::from(deadline_ms) + u128::from(admin.status().await?.log_ahead_ms);
+    Ok(planned.abs_diff(u128::from(switch.time_ms) + within.as_millis()) <= DEADLINE_TOLERANCE_MS)
+}
+
+/// Omits default values and sorts the expected differences, so that equivalent requests are equal.
+fn normalized(request: &RehearsalRequest) -> RehearsalRequest {
+    let mut expected = request.expected.clone();
+    expected.sort_unstable();
+    RehearsalRequest {
+        commands: request.commands.filter(|commands| *commands > 0),
+        for_ms: request.for_ms.filter(|time| *time > 0),
+        one_in: request.one_in.filter(|interval| *interval > 1),
+        differences_max: request.differences_max.filter(|max| *max > 0),
+        expected,
+    }
+}
