@@ -194,6 +194,13 @@ impl Player {
         self.machine.fill_forced(application, &mut world)
     }
 
+    /// Returns a function that serves reads with its own application instances.
+    pub fn reader(&self) -> Result<impl FnMut(&Read) -> Result<ReadValue, ReadError>, StateError> {
+        self.prepare()?;
+        let (mut applications, mut converter) = (self.registry.host(), self.registry.host());
+        Ok(move |read: &Read| self.machine.read(read, &self.state, &mut applications, &mut converter))
+    }
+
     /// Serves a read.
     pub fn read(&mut self, read: &Read) -> Result<ReadValue, ReadError> {
         // A version that has not been called since the replay started is not prepared yet.
@@ -204,7 +211,7 @@ impl Player {
     }
 
     /// Serves a read with this state machine's version on the rows of another `state`.
-    pub fn read_from(&mut self, read: &Read, state: &State) -> Result<ReadValue, ReadError> {
+    pub fn read_from(&mut self, read: &Read, state: &dyn machine::StateRead) -> Result<ReadValue, ReadError> {
         self.machine
             .read(read, state, &mut self.applications, &mut self.converter)
     }

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use environment::Disk;
 use host::Registry;
 use machine::log::codec::{Codec, Error as CodecError};
+use machine::remainders::{self, Purpose};
 use machine::{
-    Application, Body, Caller, Catalog, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome, Output,
-    Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId, TimeMs, Version, record,
+    Application, Body, Caller, Catalog, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome, Output, Read,
+    ReadError, ReadValue, Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId, TimeMs, Version,
+    record,
 };
 use store::format::{self, Format, RECORDING};
 use store::state::{Backend, MemoryBackend, State, Write};
@@ -118,7 +120,7 @@ impl Recording {
     /// Fails if the application has no active version, or if its rows exceed the size limit of a recording.
     pub fn begin(replay: &Replay, application: &str) -> Result<Recording, Error> {
         let (tables, version) = of_application(replay, application)?;
-        let rows = rows_of(replay, &tables)?;
+        let rows = rows_of(replay, application, &tables)?;
         Ok(Recording {
             application: application.to_owned(),
             start: replay.applied(),
@@ -185,7 +187,7 @@ impl Recording {
     pub fn end(&mut self, replay: &Replay) -> Result<(), Error> {
         let (tables, version) = of_application(replay, &self.application)?;
         self.versions.1 = version;
-        self.rows_after = rows_of(replay, &tables)?;
+        self.rows_after = rows_of(replay, &self.application, &tables)?;
         // Tables that a later version added keep their assigned ids.
         self.tables.extend(tables);
         Ok(())
@@ -357,7 +359,7 @@ fn of_application(replay: &Replay, name: &str) -> Result<(BTreeMap<String, Table
     })
 }
 
-fn rows_of(replay: &Replay, tables: &BTreeMap<String, TableId>) -> Result<Vec<RecordedRow>, Error> {
+fn rows_of(replay: &Replay, application: &str, tables: &BTreeMap<String, TableId>) -> Result<Vec<RecordedRow>, Error> {
     let (mut rows, mut bytes) = (Vec::new(), 0);
     for table in tables.values() {
         replay.player.state.scan(*table, &[], None, false, &mut |key, row| {
@@ -372,7 +374,51 @@ fn rows_of(replay: &Replay, tables: &BTreeMap<String, TableId>) -> Result<Vec<Re
         })?;
         check_size(bytes)?;
     }
+    if !replay.catalog().stores(application).is_empty() {
+        restore_values(replay, application, tables, &mut rows)?;
+    }
     Ok(rows)
+}
+
+/// Converts the tables in which the active version reads remainders, because a recording contains only rows.
+fn restore_values(
+    replay: &Replay,
+    application: &str,
+    tables: &BTreeMap<String, TableId>,
+    rows: &mut [RecordedRow],
+) -> Result<(), Error> {
+    let mut read = replay.player.reader()?;
+    let summary = Read::Remainders {
+        application: application.to_owned(),
+        request: remainders::Request::Summary,
+    };
+    let ReadValue::Remainders(page) = read(&summary).map_err(Error::unreadable)? else {
+        return Ok(());
+    };
+    let active = replay.catalog().active_version(application);
+    for store in page.stores.iter().filter(|store| store.purpose == Purpose::Active) {
+        let spec = active.and_then(|active| active.manifest.table(&store.table));
+        let Some((spec, id)) = spec.zip(tables.get(&store.table)) else {
+            continue;
+        };
+        for row in rows
+            .iter_mut()
+            .filter(|row| row.table == *id && row.shape != spec.shape)
+        {
+            let get = Read::Get {
+                application: application.to_owned(),
+                table: store.table.clone(),
+                key: row.key.clone(),
+            };
+            match read(&get) {
+                Ok(ReadValue::Document(Some(document))) => (row.shape, row.document) = (spec.shape, document),
+                // An expired or unreadable row is recorded as it is stored.
+                Ok(_) | Err(ReadError::Failed(_)) => {}
+                Err(error) => return Err(Error::unreadable(error)),
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A run of a recording with a candidate version.
@@ -513,6 +559,7 @@ impl<'a> Trial<'a> {
             &self.recording.application,
             &after,
             &self.recording.tables,
+            &[],
             samples_max,
             &mut |table, row| checker.approves_row(index, table, row),
         )

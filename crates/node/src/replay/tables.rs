@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use machine::{Failure, Read, ReadError, ReadValue, Row, StateRead, TableId};
+use machine::remainders::Store;
+use machine::{Failure, Read, ReadError, ReadValue, Row, StateError, StateRead, TableId};
 use store::state::State;
 
 use super::Error;
@@ -53,6 +54,43 @@ type Pairs = BTreeMap<Bytes, (Option<Row>, Option<Row>)>;
 /// A predicate that returns whether a row's difference is expected.
 pub(super) type IsExpected<'m> = dyn FnMut(&str, &RowDiffers) -> Result<bool, Error> + 'm;
 
+/// The original state, as the candidate reads it. The two histories can assign different ids to a store of remainders.
+struct Original<'a> {
+    state: &'a State,
+    stores: &'a [Store],
+    candidate_stores: &'a [Store],
+}
+
+impl Original<'_> {
+    fn id_of(&self, table: TableId) -> Option<TableId> {
+        let Some(store) = self.candidate_stores.iter().find(|it| it.id == table) else {
+            return Some(table);
+        };
+        self.stores
+            .iter()
+            .find(|it| it.contents == store.contents)
+            .map(|it| it.id)
+    }
+}
+
+impl StateRead for Original<'_> {
+    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
+        self.id_of(table).map_or(Ok(None), |id| self.state.get(id, key))
+    }
+
+    fn scan(
+        &self,
+        table: TableId,
+        start: &[u8],
+        end: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
+        self.id_of(table)
+            .map_or(Ok(()), |id| self.state.scan(id, start, end, reverse, visit))
+    }
+}
+
 /// Compares the candidate version's tables with the original tables, and returns at most `samples_max` differing rows
 /// per table. Rows with different shapes are compared as the candidate version reads them.
 pub(super) fn compare_tables(
@@ -60,6 +98,7 @@ pub(super) fn compare_tables(
     application: &str,
     real: &State,
     real_tables: &BTreeMap<String, TableId>,
+    real_stores: &[Store],
     samples_max: usize,
     is_expected: &mut IsExpected<'_>,
 ) -> Result<Vec<TableCompared>, Error> {
@@ -67,12 +106,25 @@ pub(super) fn compare_tables(
     let Some(tables) = catalog.applications.get(application).map(|it| &it.tables) else {
         return Ok(Vec::new());
     };
+    let original = Original {
+        state: real,
+        stores: real_stores,
+        candidate_stores: catalog.stores(application),
+    };
     let mut compared = Vec::new();
     for (table, id) in tables {
         // Look up the original table by name, because the id of a table that only the candidate has may belong to a
         // different table in the original state.
         let pairs = pairs(real, real_tables.get(table).copied(), &candidate.state, *id)?;
-        let result = compare(candidate, application, table, real, pairs, samples_max, is_expected)?;
+        let result = compare(
+            candidate,
+            application,
+            table,
+            &original,
+            pairs,
+            samples_max,
+            is_expected,
+        )?;
         compared.push(result);
     }
     candidate.end_reads();
@@ -101,7 +153,7 @@ fn compare(
     candidate: &mut Player,
     application: &str,
     table: &str,
-    state: &State,
+    state: &Original<'_>,
     pairs: Pairs,
     samples_max: usize,
     is_expected: &mut IsExpected<'_>,

@@ -156,6 +156,7 @@ impl WhatIf {
             &self.application,
             &self.real.player.state,
             &tables,
+            self.real.catalog().stores(&self.application),
             samples_max,
             &mut |_, _| Ok(false),
         )
