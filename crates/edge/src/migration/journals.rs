@@ -8,6 +8,7 @@ use machine::log::codec::Codec;
 use machine::migration::model::journal::{ControlJournal, JournalStep, PageRequest};
 use machine::{Body, ClusterId, Consistency, Feature};
 
+use super::remainders;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, READ, WRITE, problems};
 use crate::http::extract::UrlPath;
@@ -36,6 +37,7 @@ pub(crate) async fn list(api: Api) -> Result<Json<JournalList>, ApiError> {
         record.has_digests = !journal.needs_backfill;
         list.journals.push(record);
     }
+    list.omitted_remainders = remainders::omitted(&api, &catalog).await?;
     Ok(Json(list))
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod handover;
 pub(crate) mod journals;
 pub(crate) mod migrations;
 pub(crate) mod progress;
+mod remainders;
 mod remote;
 mod service;
 pub(crate) mod takeovers;

@@ -147,6 +147,7 @@ kinds! {
     Indexes "secondary indexes" => Treatment::Local("the target builds them from its rows");
     Feeds "table feeds" => Treatment::Local("their cursors refer to one cluster's log");
     RetainedTables "retained tables and removed applications" => Treatment::Local("no active version can read them");
+    Remainders "remainders" => Treatment::Local("the rows include only the values that the active version reads");
     Changes "changes and their history" => Treatment::Local("they refer to one cluster's log and members");
     Members "members and level" => Treatment::Local("each cluster has its own nodes");
     Tls "TLS settings" => Treatment::Local("each cluster has its own certificates");
@@ -230,7 +231,7 @@ fields!(Catalog {
     replications: [Migrations],
     origins: [Migrations],
     lineage: [Migrations],
-    remainders: [RetainedTables],
+    remainders: [Remainders],
 });
 
 fields!(ClusterCatalog {
@@ -258,6 +259,7 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
         StateKind::PendingTimers,
         StateKind::FailedTimers,
         StateKind::ExpiryTimes,
+        StateKind::Remainders,
     ],
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
     ReservedTable::Calls => &[StateKind::Calls],

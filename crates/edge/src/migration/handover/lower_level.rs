@@ -1,4 +1,4 @@
-//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers, calls or roles.
+//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers, calls, roles or remainders.
 //!
 //! The source checks this, because the destination may run release 0.2.0.
 
@@ -8,10 +8,11 @@ use machine::{
 };
 
 use crate::http::cursor::Range;
+use crate::migration::remainders;
 use crate::migration::remote::other_cluster;
 use crate::service::{Api, Scan};
 
-/// Proposes a handover step with `propose`, unless the destination would lose timers, calls or roles.
+/// Proposes a handover step with `propose`, unless the destination would lose timers, calls, roles or remainders.
 ///
 /// # Errors
 /// Returns an error if the proposal fails or the destination's level cannot be read.
@@ -51,18 +52,34 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
     propose(requested).await
 }
 
-/// Describes the timers, calls or roles that the cluster at `addresses` would lose.
+/// Describes the timers, calls, roles or remainders that the cluster at `addresses` would lose.
 async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitError> {
     let lost = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api));
-    let Some(lost) = lost.or_else(|| calls(api)) else {
+    let losses = [
+        (Feature::FailedTimers, lost.or_else(|| calls(api))),
+        (Feature::Remainders, omitted_remainders(api).await?),
+    ];
+    if losses.iter().all(|(_, lost)| lost.is_none()) {
         return Ok(None);
-    };
+    }
     let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
     let destination = other_cluster(api, addresses).map_err(|error| unknown(error.0.detail))?;
     let info = destination.level().await;
     let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
-    Ok((level < Feature::FailedTimers.level())
-        .then(|| format!("the destination is at level {level} and would delete {lost}, or raise its level first")))
+    let lost = losses
+        .into_iter()
+        .find_map(|(feature, lost)| lost.filter(|_| level < feature.level()));
+    Ok(lost
+        .map(|lost| format!("the destination is at level {level} and would delete {lost}, or raise its level first")))
+}
+
+/// Describes the first remainders that stay behind. Release 0.3.0 would not ask the operator to accept their loss.
+async fn omitted_remainders(api: &Api) -> Result<Option<String>, SubmitError> {
+    let tables = remainders::omitted(api, &api.cluster.catalog()).await;
+    let tables = tables.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
+    Ok(tables
+        .first()
+        .map(|it| format!("the remainders of {}.{}. Purge them", it.application, it.table)))
 }
 
 fn calls(api: &Api) -> Option<String> {

@@ -165,3 +165,28 @@ fn lost_changes_are_reported_as_a_gap() {
     control(&mut run, JournalStep::AddReader { cluster: READER });
     assert_eq!(page(&run, start, None).status, PageStatus::Gap);
 }
+
+#[test]
+fn pages_include_restored_values() {
+    let mut run = Run::at(Level(4));
+    run.switched(1, 1, &[]);
+    run.outcome("put", "a one");
+    run.outcome("put", "b two");
+    control(&mut run, JournalStep::AddReader { cluster: READER });
+    control(&mut run, JournalStep::Backfill);
+    let change = run.switched(9, 2, &[1]);
+    let start = end(&run);
+    run.outcome("put", "a one");
+    run.outcome("put", "b two");
+    assert_eq!(run.step(change, Step::Revert), "done");
+    assert_eq!(run.stored("a"), "2/one in shape 2");
+    // This deletes the remainder that the earlier change of the row needs.
+    assert_eq!(run.outcome("put", "b gone"), "applied two");
+
+    let sent = page(&run, start, Some(""));
+    let changes = sent.changes.into_iter();
+    let documents: Vec<_> = changes.map(|it| it.after.map(|row| row.image.document)).collect();
+    assert_eq!(documents, [Some(Bytes::from("one")), Some(Bytes::from("two")), None]);
+    assert_eq!(sent.tables[0].as_ref().unwrap().rows[0].1.image.document, "one");
+    assert_digest_matches_rows(&run);
+}

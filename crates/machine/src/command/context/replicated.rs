@@ -1,17 +1,31 @@
 //! Writes the rows of a verified migration.
 
-use super::CommandContext;
+use bytes::Bytes;
+
+use super::{CommandContext, RowId};
 use crate::migration::model::journal::RowImage;
 use crate::{Context, Misuse};
 
 impl CommandContext<'_> {
+    /// Converts a row to the active version's shape. If it is the stored row, this also restores its remainder.
+    pub(super) fn convert_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<Bytes, Misuse> {
+        let (id, shape) = self.tables.find(table)?;
+        if !self.stores().is_empty()
+            && let Some(row) = self.row(id, key)?
+            && (row.shape, &row.document) == (image.shape, &image.document)
+        {
+            return self.in_shape(RowId::new(table, id, key), &row, shape);
+        }
+        self.convert(self.tables.version, table, key, &image.document, image.shape, shape)
+    }
+
     /// Returns a row as it would be stored now: in the active version's shape, and not expiring before the log time.
     pub(crate) fn as_written(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
         let (_, shape) = self.tables.find(table)?;
         let document = if image.shape == shape {
             image.document.clone()
         } else {
-            self.convert(self.tables.version, table, key, &image.document, image.shape, shape)?
+            self.convert_image(table, key, image)?
         };
         Ok(RowImage {
             shape,

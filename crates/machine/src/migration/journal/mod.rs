@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use crate::command::context::expiry_time;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
-    ControlJournal, JournalReader, JournalRecord, JournalStep, RowImage, TrackedChange, journal_of,
+    ControlJournal, JournalReader, JournalRecord, JournalStep, RowImage, RowRemainders, TrackedChange, journal_of,
 };
 use crate::state::machine::{Machine, World};
+use crate::tables::model::remainders::Store;
+use crate::tables::model::remainders::rows::Remainder;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{
     Catalog, ClusterId, Decision, EVENT_VERSION_FIRST, Index, Offset, Row, Serving, Stage, StateError, StateRead,
@@ -52,6 +54,24 @@ fn image_of(
         document: row.document,
         expires_at: timer.and_then(|timer| expiry_time(&timer.document)),
     })
+}
+
+/// Reads the remainders that determine a row's documents in other shapes.
+fn load_remainders(
+    state: &dyn StateRead,
+    stores: &[Store],
+    table: TableId,
+    key: &[u8],
+) -> Result<RowRemainders, StateError> {
+    let mut remainders = RowRemainders::new();
+    for store in stores
+        .iter()
+        .filter(|it| it.shape().is_some() && it.rows_of() == Some(table))
+    {
+        let record = state.get(store.id, &Remainder::key(key))?;
+        remainders.extend(record.map(|record| (store.id, record.document)));
+    }
+    Ok(remainders)
 }
 
 /// Starts to record changes for `predecessor`, which has just handed over, so that the takeover can be reverted.
@@ -126,12 +146,17 @@ impl Machine {
             let needs_before = readers.values().any(|reader| reader.at_switch.is_some());
             let stream = journal_of(&application);
             for (position, change) in changes.iter().enumerate() {
+                let mut remainders = change.remainders.clone();
+                if !needs_before {
+                    remainders.0.clear();
+                }
                 let record = JournalRecord {
                     index,
                     table: change.table,
                     before: change.before.clone().filter(|_| needs_before),
                     after: change.after.clone(),
                     is_last: position + 1 == changes.len(),
+                    remainders,
                 };
                 self.trail.clear();
                 self.emit(

@@ -7,14 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::digests::ScanBudget;
+use super::load_remainders;
 use crate::command::context::expiry::has_holds;
-use crate::command::context::{CommandContext, Tables};
+use crate::command::context::{CommandContext, RowId, Tables};
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
-    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowsDigest,
-    SourceChange, SourcePage, SourceRow, SourceTable, journal_of,
+    JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowRemainders,
+    RowsDigest, SourceChange, SourcePage, SourceRow, SourceTable, journal_of,
 };
 use crate::state::machine::Machine;
+use crate::tables::model::remainders::Store;
+use crate::tables::model::remainders::rows::{TOTALS, Totals};
 use crate::tables::model::timers::holds::Scope;
 use crate::{
     Applications, Catalog, Event, Index, Misuse, Offset, ReadError, Row, Shape, StateError, StateRead, TableId, TimeMs,
@@ -48,7 +51,16 @@ struct PageTable {
     /// The shape in which rows are sent.
     shape: Shape,
     /// The scanned rows, in their stored shape.
-    scanned: Vec<(Bytes, RowImage)>,
+    scanned: Vec<ScannedRow>,
+}
+
+type ScannedRow = (Bytes, RowImage, RowRemainders);
+
+/// The code that converts a page's rows.
+struct Converter<'a> {
+    tables: &'a Tables<'a>,
+    applications: &'a mut dyn Applications,
+    index: Index,
 }
 
 impl Machine {
@@ -165,8 +177,9 @@ impl Machine {
                 budget.bytes = budget.bytes.saturating_sub(used.sum());
                 budget.rows -= images.len();
                 scans -= 1;
-                table.is_scanned = is_scanned;
-                scanned = images;
+                let count = images.len();
+                scanned = with_remainders(state, self.catalog.stores(application), id, shape, images, bytes)?;
+                table.is_scanned = is_scanned && scanned.len() == count;
             }
             pending.page.tables.push(Some(table));
             let name = wanted.name.clone();
@@ -180,6 +193,32 @@ impl Machine {
         }
         Ok(())
     }
+}
+
+/// Adds the remainders of the rows that are not stored in `shape`. The row with which they exceed `bytes_max` is the
+/// last one.
+fn with_remainders(
+    state: &dyn StateRead,
+    stores: &[Store],
+    table: TableId,
+    shape: Shape,
+    images: Vec<(Bytes, RowImage)>,
+    bytes_max: usize,
+) -> Result<Vec<ScannedRow>, StateError> {
+    let (mut rows, mut bytes) = (Vec::with_capacity(images.len()), 0);
+    for (key, image) in images {
+        let remainders = if image.shape == shape {
+            RowRemainders::new()
+        } else {
+            load_remainders(state, stores, table, &key)?
+        };
+        bytes += remainders.values().map(Bytes::len).sum::<usize>();
+        rows.push((key, image, remainders));
+        if bytes > bytes_max {
+            break;
+        }
+    }
+    Ok(rows)
 }
 
 /// Returns whether the expiry times in a table of the active version are being recomputed. The hold of a dropped
@@ -219,19 +258,22 @@ impl PendingPage {
         let Some(tables) = Tables::of(&catalog, &self.application) else {
             return Err(catalog.inactive_read_error(&self.application));
         };
-        let mut context = CommandContext::reading(&tables, &NoRows, converter, TimeMs(0), self.page.index);
+        let mut converter = Converter {
+            tables: &tables,
+            applications: converter,
+            index: self.page.index,
+        };
         let mut bytes = 0;
-        let filled = self.add_changes(events, &mut context, &mut bytes);
-        let filled = filled.and_then(|()| self.add_rows(&mut context, &mut bytes));
-        drop(context);
-        converter.end_entry();
+        let filled = self.add_changes(events, &mut converter, &mut bytes);
+        let filled = filled.and_then(|()| self.add_rows(&mut converter, &mut bytes));
+        converter.applications.end_entry();
         filled.map(|()| self.page)
     }
 
     fn add_changes(
         &mut self,
         events: Option<&[Event]>,
-        context: &mut CommandContext<'_>,
+        converter: &mut Converter<'_>,
         bytes: &mut usize,
     ) -> Result<(), ReadError> {
         let page = &mut self.page;
@@ -249,11 +291,14 @@ impl PendingPage {
             page.partial_entry = (!record.is_last).then_some(record.index);
             let key = event.key.clone().unwrap_or_default();
             for table in self.tables.iter().filter(|table| table.id == record.table) {
-                let mut send = |image: &Option<RowImage>| {
-                    let row = image.clone().map(|image| table.row(context, &key, image, bytes));
+                let mut send = |image: &Option<RowImage>, remainders: &RowRemainders| {
+                    let row = image
+                        .clone()
+                        .map(|image| table.row(converter, &key, image, remainders, bytes));
                     row.transpose()
                 };
-                let (before, after) = (send(&record.before)?, send(&record.after)?);
+                let before = send(&record.before, &record.remainders.0)?;
+                let after = send(&record.after, &record.remainders.1)?;
                 *bytes += key.len() + ROW_OVERHEAD_BYTES;
                 // This requires a large row of a table that is requested several times. A scan sends its copies
                 // separately.
@@ -275,19 +320,19 @@ impl PendingPage {
         Ok(())
     }
 
-    fn add_rows(&mut self, context: &mut CommandContext<'_>, bytes: &mut usize) -> Result<(), ReadError> {
+    fn add_rows(&mut self, converter: &mut Converter<'_>, bytes: &mut usize) -> Result<(), ReadError> {
         for table in &mut self.tables {
             let images = std::mem::take(&mut table.scanned);
             let Some(Some(sent)) = self.page.tables.get_mut(table.position) else {
                 continue;
             };
             sent.is_scanned &= self.page.is_current;
-            for (key, image) in images {
+            for (key, image, remainders) in images {
                 if !self.page.is_current || *bytes >= limits::SOURCE_PAGE_BYTES {
                     sent.is_scanned = false;
                     break;
                 }
-                let row = table.row(context, &key, image, bytes)?;
+                let row = table.row(converter, &key, image, &remainders, bytes)?;
                 *bytes += key.len() + ROW_OVERHEAD_BYTES;
                 sent.rows.push((key, row));
             }
@@ -300,15 +345,26 @@ impl PageTable {
     /// Converts a row to the shape in which it is sent, and adds the size of its document to `bytes`.
     fn row(
         &self,
-        context: &mut CommandContext<'_>,
+        converter: &mut Converter<'_>,
         key: &[u8],
         mut image: RowImage,
+        remainders: &RowRemainders,
         bytes: &mut usize,
     ) -> Result<SourceRow, ReadError> {
         let hash = image.hash(key);
         if image.shape != self.shape {
-            let version = context.tables().version;
-            match context.convert(version, &self.name, key, &image.document, image.shape, self.shape) {
+            let (state, row) = (
+                RemainderState(remainders),
+                Row::new(image.shape, image.document.clone()),
+            );
+            let mut context = CommandContext::reading(
+                converter.tables,
+                &state,
+                &mut *converter.applications,
+                TimeMs(0),
+                converter.index,
+            );
+            match context.in_shape(RowId::new(&self.name, self.id, key), &row, self.shape) {
                 Ok(document) => (image.document, image.shape) = (document, self.shape),
                 // The target reports the row, where an operator can skip it.
                 Err(Misuse::Failed(_)) => {}
@@ -320,12 +376,23 @@ impl PageTable {
     }
 }
 
-/// The state for shape conversions, which cannot read rows.
-struct NoRows;
+/// The state for the conversion of one row, in which each store has at most that row's remainder. The node's state
+/// cannot be used, because it may have changed since the row was recorded.
+struct RemainderState<'a>(&'a RowRemainders);
 
-impl StateRead for NoRows {
-    fn get(&self, _: TableId, _: &[u8]) -> Result<Option<Row>, StateError> {
-        Ok(None)
+impl StateRead for RemainderState<'_> {
+    fn get(&self, store: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
+        let totals = Totals {
+            records: 1,
+            ..Totals::default()
+        };
+        Ok(self.0.get(&store).map(|record| {
+            if key == TOTALS {
+                Row::system(totals.to_bytes())
+            } else {
+                Row::system(record.clone())
+            }
+        }))
     }
 
     fn scan(

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::image_of;
-use crate::migration::model::journal::{RowImage, TrackedChange, TrackedTables};
+use super::{image_of, load_remainders};
+use crate::migration::model::journal::{RowImage, RowRemainders, TrackedChange, TrackedTables};
+use crate::tables::model::remainders::rows::RECORD;
 use crate::tables::model::timers::{TIMER_TABLE, expiring_row};
 use crate::{Catalog, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
+
+/// A row, if it exists, with its remainders.
+type RowState = (Option<RowImage>, RowRemainders);
 
 /// A transaction that remembers the original state of each tracked row before the first write to it.
 pub(crate) struct Tracker<'a> {
@@ -16,7 +20,7 @@ pub(crate) struct Tracker<'a> {
     tables: Arc<TrackedTables>,
     /// The catalog at the start of the entry.
     catalog: &'a Catalog,
-    originals: BTreeMap<(TableId, Bytes), Option<RowImage>>,
+    originals: BTreeMap<(TableId, Bytes), RowState>,
     /// The first failure to read an original. `put` and `delete` cannot return it.
     error: Option<StateError>,
 }
@@ -39,31 +43,40 @@ impl<'a> Tracker<'a> {
             return Err(error);
         }
         let mut changes = Vec::with_capacity(self.originals.len());
-        for ((table, key), before) in std::mem::take(&mut self.originals) {
-            let after = self.load(catalog, table, &key)?;
+        for ((table, key), (before, remainders_before)) in std::mem::take(&mut self.originals) {
+            let (after, remainders_after) = self.load(catalog, table, &key)?;
             if before != after {
                 changes.push(TrackedChange {
                     table,
                     key,
                     before,
                     after,
+                    remainders: (remainders_before, remainders_after),
                 });
             }
         }
         Ok(changes)
     }
 
-    fn load(&self, catalog: &Catalog, table: TableId, key: &[u8]) -> Result<Option<RowImage>, StateError> {
-        let expiring = self.tables.get(&table).filter(|_| catalog.expiring.contains(&table));
-        let row = self.txn.get(table, key)?;
-        row.map(|row| image_of(&*self.txn, expiring.map(String::as_str), table, key, row))
-            .transpose()
+    fn load(&self, catalog: &Catalog, table: TableId, key: &[u8]) -> Result<RowState, StateError> {
+        let Some((application, row)) = self.tables.get(&table).zip(self.txn.get(table, key)?) else {
+            return Ok(RowState::default());
+        };
+        let expiring = catalog.expiring.contains(&table).then_some(application.as_str());
+        let image = image_of(&*self.txn, expiring, table, key, row)?;
+        let remainders = load_remainders(&*self.txn, catalog.stores(application), table, key)?;
+        Ok((Some(image), remainders))
     }
 
     fn before_write(&mut self, table: TableId, key: &[u8]) {
+        let mut stores = self.catalog.remainders.values().flatten();
         let row = match table {
             TIMER_TABLE => expiring_row(key),
-            _ => Some((table, key)),
+            _ => match stores.find(|store| store.id == table && store.shape().is_some()) {
+                // An entry can write a remainder before it writes the row.
+                Some(store) => store.rows_of().zip(key.strip_prefix(&[RECORD])),
+                None => Some((table, key)),
+            },
         };
         let Some((table, key)) = row.filter(|(table, _)| self.tables.contains_key(table)) else {
             return;
@@ -104,8 +117,8 @@ impl StateTxn for Tracker<'_> {
 
     fn insert(&mut self, table: TableId, key: &[u8], row: Row) {
         if self.tables.contains_key(&table) {
-            (self.originals.entry((table, Bytes::copy_from_slice(key)))).or_insert(None);
-        } else if table == TIMER_TABLE {
+            (self.originals.entry((table, Bytes::copy_from_slice(key)))).or_default();
+        } else {
             self.before_write(table, key);
         }
         self.txn.insert(table, key, row);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::log::codec::{Codec, Error, Reader};
 use crate::{ClusterId, Index, Offset, Shape, TableId, TimeMs, Version, numbered, record, variants};
 
 /// The table name under which grants and stream names refer to a journal. It is not a valid name for a table.
@@ -164,6 +165,9 @@ record!(TableDigest {
     backfilled_to
 });
 
+/// The encoded remainders of one row, by store.
+pub(crate) type RowRemainders = BTreeMap<TableId, Bytes>;
+
 /// A change that an entry made to a row or to its expiry time. `before` and `after` always differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TrackedChange {
@@ -171,6 +175,8 @@ pub(crate) struct TrackedChange {
     pub(crate) key: Bytes,
     pub(crate) before: Option<RowImage>,
     pub(crate) after: Option<RowImage>,
+    /// The remainders of `before` and `after`.
+    pub(crate) remainders: (RowRemainders, RowRemainders),
 }
 
 /// The value of a journal event. The event's key is the row's key.
@@ -183,14 +189,37 @@ pub(crate) struct JournalRecord {
     pub(crate) after: Option<RowImage>,
     /// Whether this is the entry's last record.
     pub(crate) is_last: bool,
+    /// The remainders of `before` and `after`. They are encoded only if there are any, so never below level 4.
+    pub(crate) remainders: (RowRemainders, RowRemainders),
 }
-record!(JournalRecord {
-    index,
-    table,
-    before,
-    after,
-    is_last
-});
+
+impl Codec for JournalRecord {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.index.encode(out);
+        self.table.encode(out);
+        self.before.encode(out);
+        self.after.encode(out);
+        self.is_last.encode(out);
+        if !self.remainders.0.is_empty() || !self.remainders.1.is_empty() {
+            self.remainders.encode(out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(JournalRecord {
+            index: Codec::decode(reader)?,
+            table: Codec::decode(reader)?,
+            before: Codec::decode(reader)?,
+            after: Codec::decode(reader)?,
+            is_last: Codec::decode(reader)?,
+            remainders: if reader.left() > 0 {
+                Codec::decode(reader)?
+            } else {
+                Default::default()
+            },
+        })
+    }
+}
 
 /// A position in a journal, from which any node of the source cluster can continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -79,6 +79,8 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         StateKind::Migrations | StateKind::Changes => &[],
         // The action `watch` checks that a client of a feed recovers from a switch.
         StateKind::Feeds => &[],
+        // No client reads the values that stay behind.
+        StateKind::Remainders => &[],
         // This state describes one cluster, so clients expect nothing of it after a switch.
         StateKind::RetainedTables
         | StateKind::Members

@@ -13,6 +13,22 @@ pub struct JournalList {
     pub history: u64,
     /// The journals, ordered by application.
     pub journals: Vec<JournalRecord>,
+    /// The remainders that a migration or an export omits, for all active applications.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted_remainders: Vec<OmittedRemainders>,
+}
+
+/// The values of reverted versions and the displaced values of one table.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct OmittedRemainders {
+    /// The application's name.
+    pub application: String,
+    /// The table's name.
+    pub table: String,
+    /// The number of rows with values of a reverted version, plus the number of displaced values.
+    pub count: u64,
 }
 
 /// The journal of one application, which records its changes for the clusters that migrate it.

@@ -56,9 +56,7 @@ impl CommandContext<'_> {
         let existed = target.image.is_some();
         let mut expires_at = target.image.as_ref().and_then(|image| image.expires_at);
         let existing = match target.image {
-            Some(image) if image.shape != shape => {
-                Some(self.convert(self.tables.version, table, key, &image.document, image.shape, shape)?)
-            }
+            Some(image) if image.shape != shape => Some(self.convert_image(table, key, &image)?),
             image => image.map(|image| image.document),
         };
         let input = part.map(|part| &part.document[..]);

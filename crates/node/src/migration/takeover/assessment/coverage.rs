@@ -1,13 +1,13 @@
-//! Finds the tables, streams and topics of the source that no migration copies.
+//! Finds the tables, streams, topics and remainders of the source that no migration copies.
 
 use std::collections::BTreeSet;
 
-use client::wire::{RowsParameters, StreamRecord};
+use client::wire::{OmittedRemainders, RowsParameters, StreamRecord};
 use client::{Admin, Error};
 use futures::{StreamExt, TryStreamExt};
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{AUDIT_STREAM, DOCUMENTS};
+use machine::{AUDIT_STREAM, DOCUMENTS, Feature};
 
 use super::{Assessment, Inventory, TABLE, TOPIC};
 use crate::limits::TAKEOVER_CONCURRENT_READS;
@@ -23,6 +23,8 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         }
     }
     findings.extend(source.streams.iter().filter_map(|record| stream(assessment, record)));
+    let can_accept = assessment.catalog.has(Feature::Remainders);
+    findings.extend(source.remainders.iter().map(|it| remainders(it, can_accept)));
     for name in source.topics.iter().map(|topic| &topic.name) {
         if !assessment.catalog.follows_topic(assessment.plan.cluster, name) {
             let message = format!(
@@ -95,6 +97,25 @@ fn table(assessment: Assessment<'_>, application: &str, table: &str) -> Option<F
     Some(Finding::new(TABLE, FindingStatus::Loss, name, message))
 }
 
+/// Reports a table's remainders. The source does not hand over to a cluster whose level predates them.
+fn remainders(omitted: &OmittedRemainders, can_accept: bool) -> Finding {
+    let (table, count) = (format!("{}.{}", omitted.application, omitted.table), omitted.count);
+    let message =
+        format!("no migration copies the reverted or displaced values of table {table} (remainders: {count})");
+    let finding = if can_accept {
+        Finding::new(
+            "remainders",
+            FindingStatus::Loss,
+            format!("{table}:remainders"),
+            message,
+        )
+    } else {
+        let message = format!("{message}: purge them, or raise the destination's level and accept the loss");
+        Finding::new("remainders", FindingStatus::Blocked, "", message)
+    };
+    finding.with_count(count)
+}
+
 fn stream(assessment: Assessment<'_>, stream: &StreamRecord) -> Option<Finding> {
     let name = &stream.name;
     // A stream that was never written to has nothing to lose.
@@ -115,4 +136,21 @@ pub(super) fn is_copied(assessment: Assessment<'_>, stream: &str) -> bool {
     let migrations = assessment.catalog.migrations_from(assessment.plan.cluster);
     let mut streams = migrations.flat_map(|(.., migration)| &migration.plan.streams);
     streams.any(|copied| copied == stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::accepts;
+    use super::*;
+
+    #[test]
+    fn remainders_require_acceptance() {
+        let mut omitted = OmittedRemainders::default();
+        (omitted.application, omitted.table, omitted.count) = ("shop".into(), "orders".into(), 2);
+        for (can_accept, status) in [(true, FindingStatus::Loss), (false, FindingStatus::Blocked)] {
+            let finding = remainders(&omitted, can_accept);
+            assert_eq!((finding.status, finding.count), (status, Some(2)));
+            assert_eq!(accepts("shop.orders:remainders", &finding), can_accept);
+        }
+    }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{ApplicationInfo, JournalRecord, StreamList, StreamRecord, TopicRecord, VersionInfo};
+use client::wire::{
+    ApplicationInfo, Code, JournalRecord, OmittedRemainders, StreamList, StreamRecord, TopicRecord, VersionInfo,
+};
 use client::{Admin, Error};
 use machine::{Index, TRANSFORM};
 
@@ -15,6 +17,7 @@ pub(in crate::migration::takeover) struct Inventory {
     pub topics: Vec<TopicRecord>,
     /// The journals, if they were requested.
     pub journals: Vec<JournalRecord>,
+    pub remainders: Vec<OmittedRemainders>,
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
 }
@@ -25,37 +28,40 @@ impl Inventory {
         // The list of streams is read linearizably, so its index shows whether the other lists are current.
         let streams = source.streams().await?;
         let current = streams.index;
-        let journals = async {
-            if with_journals {
-                Ok(source.journals().await?.journals)
-            } else {
-                Ok(Vec::new())
-            }
-        };
-        let lists = Inventory::at_least(source, current, std::future::ready(Ok(streams)));
-        let (lists, journals) = futures::try_join!(lists, journals)?;
-        Ok(Inventory { journals, ..lists })
+        Inventory::at_least(source, current, std::future::ready(Ok(streams)), with_journals).await
     }
 
     /// Reads the inventory of a fenced source, with concurrent requests.
     pub(super) async fn at_fence(source: &Admin, fence: Index) -> Result<Inventory, Error> {
-        Inventory::at_least(source, fence.0, source.streams()).await
+        Inventory::at_least(source, fence.0, source.streams(), false).await
     }
 
     async fn at_least(
         source: &Admin,
         index: u64,
         streams: impl Future<Output = Result<StreamList, Error>>,
+        with_journals: bool,
     ) -> Result<Inventory, Error> {
-        let (streams, applications, topics) = futures::try_join!(streams, source.apps(), source.topics())?;
+        let journals = async {
+            match source.journals().await {
+                // Release 0.2.0 does not have the route.
+                Err(error) if error.code() == Code::NotFound && !with_journals => Ok(None),
+                list => list.map(Some),
+            }
+        };
+        let (streams, applications, topics, journals) =
+            futures::try_join!(streams, source.apps(), source.topics(), journals)?;
         let oldest = streams.index.min(applications.index).min(topics.index);
+        let oldest = journals.as_ref().map_or(oldest, |list| list.index.min(oldest));
+        let list = journals.unwrap_or_default();
         // Report a stale response like an unavailable source, so that the check is retried.
         remote::require_current(oldest, index).map_err(|error| Error::Unavailable(error.to_string()))?;
         Ok(Inventory {
             applications: applications.apps,
             streams: streams.streams,
             topics: topics.topics,
-            journals: Vec::new(),
+            journals: if with_journals { list.journals } else { Vec::new() },
+            remainders: list.omitted_remainders,
             empty_tables: BTreeSet::new(),
         })
     }
@@ -85,7 +91,9 @@ mod tests {
     async fn source(stale_path: &'static str) -> Admin {
         let respond = move |path: &str| {
             let index = if path == stale_path { 8 } else { 9 };
-            format!(r#"{{"index":{index},"streams":[],"apps":[],"topics":[]}}"#)
+            format!(
+                r#"{{"index":{index},"streams":[],"apps":[],"topics":[],"journals":[],"enabled":true,"history":0}}"#
+            )
         };
         mock_cluster::serve(respond).await
     }
@@ -93,7 +101,7 @@ mod tests {
     #[tokio::test]
     async fn stale_remote_catalog_is_rejected() {
         assert!(Inventory::fetch(&source("none").await, false).await.is_ok());
-        for path in ["/v1/apps", "/v1/topics"] {
+        for path in ["/v1/apps", "/v1/topics", "/v1/journals"] {
             let source = source(path).await;
             let current = Inventory::fetch(&source, false).await;
             assert!(matches!(current, Err(Error::Unavailable(_))), "{path}");

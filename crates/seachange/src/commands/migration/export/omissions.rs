@@ -78,13 +78,14 @@ pub(super) async fn outside_tables(admin: &Admin, application: &str) -> Vec<Omis
         limit: Some(TIMERS_COUNTED_MAX),
         ..TimersParameters::default()
     };
-    let (streams, consumers, pending, failed, calls, retained) = futures::join!(
+    let (streams, consumers, pending, failed, calls, retained, remainders) = futures::join!(
         streams(admin, application),
         consumers(admin, application),
         admin.timers(application, &page),
         admin.failed_timers(application, &page),
         calls(admin, application),
         retained_tables(admin, application),
+        remainders(admin, application),
     );
     let pending = pending.map(|page| timers("pending_timers", format!("{application}:timers"), "pending", &page));
     let failed = failed.map(|page| timers("failed_timers", format!("{application}:failed-timers"), "failed", &page));
@@ -96,6 +97,7 @@ pub(super) async fn outside_tables(admin: &Admin, application: &str) -> Vec<Omis
         ("failed-timers", failed),
         ("calls", calls),
         ("retained-tables", retained),
+        ("remainders", remainders),
     ] {
         match result {
             Ok(found) => omissions.extend(found),
@@ -167,4 +169,19 @@ async fn retained_tables(admin: &Admin, application: &str) -> Result<Vec<Omissio
         .into_iter()
         .map(omission)
         .collect())
+}
+
+async fn remainders(admin: &Admin, application: &str) -> Result<Vec<Omission>, Error> {
+    let tables = admin.journals().await?.omitted_remainders.into_iter();
+    let omissions = tables.filter(|it| it.application == application).map(|it| {
+        let (table, count) = (it.table, output::grouped(it.count));
+        let message = format!("the reverted or displaced values of table {table} (remainders: {count})");
+        Omission::new(
+            "remainders",
+            format!("{application}.{table}:remainders"),
+            Some(it.count),
+            message,
+        )
+    });
+    Ok(omissions.collect())
 }
