@@ -11,6 +11,7 @@ mod migration;
 mod peer;
 mod plans;
 mod records;
+mod remainders;
 mod takeover_dry_run;
 mod timers;
 mod topic;

@@ -18,7 +18,8 @@ use utoipa::OpenApi;
 use super::handler::ErasedHandler;
 use super::openapi::{self, docs, errors};
 use crate::apps::{
-    batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, transform_package, usage,
+    batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, step_preview,
+    transform_package, usage,
 };
 use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
@@ -42,7 +43,7 @@ use crate::security::{
 };
 use crate::service::Api;
 use crate::streams::{consumers, records};
-use crate::tables::{conversion, indexes, table_feed, timers};
+use crate::tables::{conversion, indexes, remainders, table_feed, timers};
 use crate::telemetry::routes;
 use crate::{activity, apps, backup, blobs, calls, console, documents, members, streams, tables};
 
@@ -110,6 +111,8 @@ routes! {
     Serving  Operator Control  GET    "/v1/apps/{app}/internal-commands" => internal_commands::list, To(See);
     Serving  Operator Control  POST   "/v1/apps/{app}/purge" => removal::purge, Audited(&With(Change, "{app}"), Operation::PurgeApplication);
     Serving  Ordinary Data     POST   "/v1/apps/{app}/queries/{query}" => queries::run, Within(Query, "{app}", "{query}");
+    Serving  Operator Control  GET    "/v1/apps/{app}/remainders" => remainders::summary, To(See);
+    Serving  Operator Control  POST   "/v1/apps/{app}/remainders/purge" => remainders::purge, Audited(&With(Change, "{app}"), Operation::PurgeRemainders);
     Serving  Operator Control  POST   "/v1/apps/{app}/remove" => removal::remove, Audited(&With(Change, "{app}"), Operation::RemoveApplication);
     Serving  Bulk     Control  GET    "/v1/apps/{app}/timers" => timers::list, Within(Read, "{app}", "timers");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/timers/failed" => timers::list_failed, Within(Read, "{app}", "timers");
@@ -124,6 +127,7 @@ routes! {
     Serving  Bulk     Control  GET    "/v1/apps/{app}/tables/{table}/digest" => tables::digest, Within(Read, "{app}", "{table}");
     Serving  Bulk     Control  GET    "/v1/apps/{app}/tables/{table}/export" => export::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/indexes/{index}/rows" => indexes::rows, Within(Read, "{app}", "{table}");
+    Serving  Bulk     Control  GET    "/v1/apps/{app}/tables/{table}/remainders" => remainders::values, Within(Read, "{app}", "{table}");
     // `migrate compare` lists the differing keys with this route.
     Serving  Bulk     Data     GET    "/v1/apps/{app}/tables/{table}/rows" => tables::rows, Within(Read, "{app}", "{table}");
     Serving  Ordinary Data     GET    "/v1/apps/{app}/tables/{table}/rows/{key}" => tables::row, Within(Read, "{app}", "{table}");
@@ -136,6 +140,8 @@ routes! {
     Metadata Operator Control  GET    "/v1/changes/all" => changes::list_all, To(See);
     Serving  Bulk     Control  POST   "/v1/changes/dry-run" => dry_run::run, To(Change);
     Metadata Operator Control  GET    "/v1/changes/{change}" => changes::show, To(See);
+    Serving  Bulk     Control  POST   "/v1/changes/{change}/finalize/dry-run" => step_preview::finalize, To(Change);
+    Serving  Operator Control  POST   "/v1/changes/{change}/revert/dry-run" => step_preview::revert, To(Change);
     Metadata Ordinary Stream   GET    "/v1/changes/{change}/watch" => changes::watch, To(See);
     Serving  Operator Control  POST   "/v1/changes/{change}/without" => changes::without, Audited(&Step, Operation::ProceedWithoutNodes);
     Serving  Operator Control  POST   "/v1/changes/{change}/{step}" => changes::step, Audited(&Step, Operation::TakeStep);

@@ -261,7 +261,7 @@ pub(crate) async fn watch(api: Api, UrlPath(id): UrlPath<u64>, headers: HeaderMa
     }))
 }
 
-fn unknown(id: u64) -> ApiError {
+pub(super) fn unknown(id: u64) -> ApiError {
     ApiError::new(
         Code::UnknownChange,
         format!("change {id} does not exist or is no longer retained: `GET /v1/changes` lists the changes"),

@@ -15,6 +15,7 @@ pub(crate) mod rehearsal;
 pub(crate) mod removal;
 pub(crate) mod service;
 pub(crate) mod sessions;
+pub(crate) mod step_preview;
 pub(crate) mod transform_package;
 pub(crate) mod usage;
 

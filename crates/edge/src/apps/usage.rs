@@ -60,9 +60,11 @@ async fn read(api: &Api, application: &str, consistency: Consistency) -> Result<
     let result = api.read(Read::Usage { application }, consistency).await?;
     match result.value {
         ReadValue::Usage(used) => Ok((result.index, used)),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Reply(_) | ReadValue::Refused(_) => {
-            Err(codes::wrong_value())
-        }
+        ReadValue::Document(_)
+        | ReadValue::Pairs { .. }
+        | ReadValue::Reply(_)
+        | ReadValue::Refused(_)
+        | ReadValue::Remainders(_) => Err(codes::wrong_value()),
     }
 }
 

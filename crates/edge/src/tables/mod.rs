@@ -5,6 +5,7 @@ pub(crate) mod feed_cursor;
 pub(crate) mod indexes;
 pub(crate) mod moves;
 pub(crate) mod overlapping_moves;
+pub(crate) mod remainders;
 pub(crate) mod service;
 pub(crate) mod spec;
 pub(crate) mod table_feed;

@@ -360,6 +360,7 @@ impl Fake {
         let (application, table) = match &read {
             Read::Get { application, table, .. } | Read::Scan { application, table, .. } => (application, Some(table)),
             Read::Usage { application }
+            | Read::Remainders { application, .. }
             | Read::Query { application, .. }
             | Read::QueryWithRetainedTable { application, .. } => (application, None),
         };
@@ -396,6 +397,7 @@ impl Fake {
                 pairs.truncate(limit);
                 ReadValue::Pairs { pairs, more }
             }
+            Read::Remainders { .. } => ReadValue::Remainders(Box::default()),
             Read::Usage { application } => ReadValue::Usage(vec![Usage {
                 application,
                 command: "transfer".into(),

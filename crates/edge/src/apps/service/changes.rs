@@ -5,7 +5,7 @@ use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
 use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step, change};
 use serde::{Deserialize, Serialize};
 
-use crate::apps::{convert, manifest_depth, programs, rehearsal};
+use crate::apps::{convert, manifest_depth, programs, rehearsal, step_preview};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::json::{locate_error, parse};
@@ -155,10 +155,13 @@ pub(crate) struct StepResponse {
     change: u64,
     /// The log index of the step.
     index: u64,
-    /// After a revert, a warning for each table that may contain partial rows which the cluster cannot find. Omitted if empty.
+    /// After a revert, descriptions of the data that it may have lost or left incomplete. Omitted if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<String>,
+    /// The element of `warnings` that reports that the cluster has not retained the change's remainders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    loss_warning: Option<String>,
 }
 
 /// Approves, aborts, reverts, confirms or finalizes a change.
@@ -170,15 +173,21 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
         reason: reason.unwrap_or_default(),
     });
     // The leader builds the response, so the warnings are computed from the leader's catalog.
-    let warnings = if step == Step::Revert {
-        api.cluster.catalog().untracked_split_warnings(change)
+    let (mut warnings, loss_warning) = if step == Step::Revert {
+        let catalog = api.cluster.catalog();
+        (
+            catalog.untracked_split_warnings(change),
+            step_preview::loss_warning(&catalog, change),
+        )
     } else {
-        Vec::new()
+        (Vec::new(), None)
     };
+    warnings.extend(loss_warning.clone());
     let response = |index: machine::Index| StepResponse {
         change: change.0,
         index: index.0,
         warnings,
+        loss_warning,
     };
     let written = api.commit(call.request, body, false, response).await?;
     if step == Step::Abort && matches!(written, Written::Applied(..)) {

@@ -26,6 +26,7 @@ use crate::http::json::parse;
 use crate::members;
 use crate::security::route_permission::RequestTarget;
 use crate::security::tls;
+use crate::tables::remainders;
 
 /// The maximum length of a name from the request's path that an entry retains, in bytes. The audit stream shows a
 /// shorter prefix.
@@ -51,6 +52,7 @@ pub(crate) enum Operation {
     UpdateMember,
     PauseCalls,
     PurgeApplication,
+    PurgeRemainders,
     PurgeTable,
     RaiseLevel,
     ReleaseLevel,
@@ -71,7 +73,7 @@ impl Operation {
     pub(super) fn is_described_by_body(self) -> bool {
         matches!(
             self,
-            Operation::ChangeTls | Operation::SetAccess | Operation::SetSetting
+            Operation::ChangeTls | Operation::PurgeRemainders | Operation::SetAccess | Operation::SetSetting
         )
     }
 
@@ -92,6 +94,7 @@ impl Operation {
                 Body::SwitchFeed(SwitchFeed { application, table, on })
             }
             Operation::PurgeApplication => Body::PurgeApplication(PurgeApplication { application }),
+            Operation::PurgeRemainders => remainders::purge_entry(application, body).ok()?,
             Operation::PurgeTable => Body::PurgeTable(PurgeTable { application, table }),
             Operation::SetAccess => Body::ChangeAccess(ChangeAccess::Require {
                 credentials: parse::<AccessRequest>(body, "").ok()?.required,

@@ -7,6 +7,20 @@
 
 use crate::{Catalog, ChangeEventKind, ChangeId, Decision, Feature, RunningMoves, StoredMove, refused};
 
+impl Catalog {
+    /// Describes the partial rows that a revert would leave, if there may be any. The text contains no row keys.
+    #[must_use]
+    pub fn partial_rows(&self, change: ChangeId) -> Option<String> {
+        describe(self, change)
+    }
+
+    /// Returns whether a manual revert would be rejected because of partial rows.
+    #[must_use]
+    pub fn revert_needs_approval(&self, change: ChangeId) -> bool {
+        require_approval(self, change).is_err()
+    }
+}
+
 fn switched(catalog: &Catalog, change: ChangeId) -> Option<&RunningMoves> {
     let moving = catalog.moving(&catalog.upgrade(change)?.application)?;
     (catalog.has(Feature::PartialRows) && moving.switched && moving.change == change).then_some(moving)

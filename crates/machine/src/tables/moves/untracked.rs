@@ -32,8 +32,8 @@ impl Catalog {
         let level = Feature::PartialRows.level();
         let describe = |(table, parts): (&str, Vec<&str>)| {
             format!(
-                "the revert of change {id} may have restored partial documents in table {table}: below level {level}, the \
-                 cluster does not track rows that are deleted from only some parts of a split ({}). Run \
+                "the revert of change {id} can restore partial documents in table {table}: below level {level}, the \
+                 cluster does not track rows that are deleted from only some parts of a split ({}). After the revert, run \
                  `seachange scan {application} {table}`, and delete or rewrite the documents that lack fields",
                 parts.join(", ")
             )

@@ -14,6 +14,7 @@ mod new;
 pub mod package;
 mod project;
 mod rehearsal;
+mod remainders;
 mod remove;
 mod repeated;
 mod sdk_sources;
@@ -52,6 +53,8 @@ pub enum Command {
     /// List, retry or cancel the failed timers of an application
     #[command(subcommand, after_help = "Example:\n  seachange app timers failed ledger")]
     Timers(timers::Command),
+    /// List or purge the values that are retained because a conversion or a move would lose them
+    Remainders(remainders::Arguments),
     /// Remove an application from service, but keep its data
     Remove(remove::RemoveArguments),
     /// Delete the data of a removed application, or of a table that the active version no longer declares
@@ -79,6 +82,7 @@ impl Command {
             Command::Test(arguments) => arguments.run(&environment),
             Command::Convert(arguments) => arguments.run(environment).await,
             Command::Timers(command) => command.run(environment).await,
+            Command::Remainders(arguments) => arguments.run(environment).await,
             Command::Remove(arguments) => arguments.run(environment).await,
             Command::Purge(arguments) => arguments.run(environment).await,
             Command::Show(arguments) => arguments.run(environment).await,

@@ -7,7 +7,7 @@ use client::wire::{ApplicationInfo, CodeSource, IndexSpec, TableSpec, TimersPara
 use environment::Environment;
 use machine::translate_about;
 
-use super::{active_version, timers, warnings};
+use super::{active_version, remainders, timers, warnings};
 use crate::cli::connection::ClusterFlags;
 use crate::cli::output;
 use crate::commands::calls::show as calls;
@@ -64,6 +64,7 @@ impl ShowArguments {
         if !self.cluster.json {
             let version = self.version.or(app.in_force).unwrap_or_default();
             text += &calls::describe_application(&admin, &self.app, version).await?;
+            text += &remainders::describe_application(&admin, &self.app, &environment).await;
         }
         self.cluster.print(&app, text)
     }

@@ -7,6 +7,7 @@ mod internal_commands;
 mod manifest;
 mod plan;
 mod rehearsal;
+mod step_preview;
 
 pub use application::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, CodeSource, CommandUsage, ConsumerUsage,
@@ -25,3 +26,4 @@ pub use manifest::{
 };
 pub use plan::ChangePlan;
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
+pub use step_preview::{DroppedValues, FinalizePreview, FinalizePreviewRequest, RevertPreview, RevertResponse};

@@ -1,11 +1,16 @@
-//! Rows, change feeds, conversions and timers.
+//! Rows, change feeds, conversions, remainders and timers.
 
 mod conversion;
+mod remainder;
 mod row;
 mod row_change;
 mod timer;
 
 pub use conversion::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
+pub use remainder::{
+    PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary, RemainderValue,
+    RemaindersPurged,
+};
 pub use row::{
     Consistency, ConsistencyParameter, IndexRowsParameters, InvalidConsistency, RangeDigest, RangeParameters, Row,
     RowAnswer, Rows, RowsParameters, TimersParameters,

@@ -1,5 +1,6 @@
 //! `seachange change`: shows and controls cluster changes.
 
+mod preview;
 mod splits;
 
 use client::Admin;
@@ -31,10 +32,10 @@ pub enum Command {
     Approve(StepArguments),
     /// Roll back to the previous version, keeping all writes made since the switch
     #[command(after_help = "Example:\n  seachange change revert 15")]
-    Revert(StepArguments),
+    Revert(DryRunArguments),
     /// Make a change permanent, so that it can no longer be reverted
     #[command(after_help = "Example:\n  seachange change finalize 15")]
-    Finalize(StepArguments),
+    Finalize(DryRunArguments),
     /// Confirm a change that would otherwise be reverted at its deadline
     #[command(after_help = "Example:\n  seachange change confirm 15")]
     Confirm(StepArguments),
@@ -95,6 +96,16 @@ pub struct StepArguments {
     pub cluster: ClusterFlags,
 }
 
+/// Flags of `change revert` and `change finalize`.
+#[derive(Debug, clap::Args)]
+pub struct DryRunArguments {
+    /// Only report what this step would do to an application's data
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub step: StepArguments,
+}
+
 fn change_id(provided: &str) -> Result<u64, &'static str> {
     let not_a_number = "a change id is a number; seachange change list shows the ids";
     provided.parse().map_err(|_| not_a_number)
@@ -111,8 +122,14 @@ impl Command {
             Command::Show(arguments) => show(arguments, environment).await,
             Command::Watch(arguments) => watch(arguments, environment).await,
             Command::Approve(arguments) => step(arguments, Step::Approve, environment).await,
-            Command::Revert(arguments) => step(arguments, Step::Revert, environment).await,
-            Command::Finalize(arguments) => step(arguments, Step::Finalize, environment).await,
+            Command::Revert(arguments) if arguments.dry_run => {
+                preview::dry_run_revert(arguments.step, environment).await
+            }
+            Command::Revert(arguments) => step(arguments.step, Step::Revert, environment).await,
+            Command::Finalize(arguments) if arguments.dry_run => {
+                preview::dry_run_finalize(arguments.step, environment).await
+            }
+            Command::Finalize(arguments) => preview::finalize(arguments.step, environment).await,
             Command::Confirm(arguments) => step(arguments, Step::Confirm, environment).await,
             Command::ProceedWithout(arguments) => proceed_without(arguments, environment).await,
             Command::Abort(arguments) => step(arguments, Step::Abort, environment).await,
@@ -124,7 +141,6 @@ impl Command {
 enum Step {
     Approve,
     Revert,
-    Finalize,
     Confirm,
     Abort,
 }
@@ -344,7 +360,7 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
 }
 
 /// Reverts a change. Warns on standard error if the revert may have restored incomplete documents that the cluster
-/// cannot identify.
+/// cannot identify, or may have lost values.
 async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTaken, CliError> {
     let warnings = match admin.change(id).await {
         Ok(change) => splits::warnings(admin, &change).await,
@@ -353,7 +369,7 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
         Err(error) => Err(error),
     };
     // A failed lookup must not prevent an urgent revert.
-    let result = admin.revert(id, reason).await.map_err(explain);
+    let result = admin.revert_with_warnings(id, reason).await.map_err(explain);
     let may_be_reverted = result
         .as_ref()
         .err()
@@ -363,7 +379,14 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
         Err(error) if result.is_ok() => output::progress(splits::lookup_failed(id, &error)),
         Ok(_) | Err(_) => {}
     }
-    result
+    let response = result?;
+    if let Some(warning) = &response.loss_warning {
+        output::progress(format!("warning: {}", output::one_line(warning)));
+    }
+    Ok(StepTaken {
+        change: response.change,
+        index: response.index,
+    })
 }
 
 async fn step(arguments: StepArguments, step: Step, environment: Environment) -> anyhow::Result<()> {
@@ -372,7 +395,6 @@ async fn step(arguments: StepArguments, step: Step, environment: Environment) ->
     let (result, done) = match step {
         Step::Approve => (admin.approve(change, reason).await?, "approved"),
         Step::Revert => (revert(&admin, change, reason).await?, "reverted"),
-        Step::Finalize => (admin.finalize(change, reason).await?, "finalized"),
         Step::Confirm => (admin.confirm(change, reason).await?, "confirmed"),
         Step::Abort => (admin.abort(change, reason).await?, "aborted"),
     };

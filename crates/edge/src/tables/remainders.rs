@@ -1,0 +1,224 @@
+//! `GET /v1/apps/{app}/remainders`, `POST …/remainders/purge` and `GET …/tables/{table}/remainders`
+
+use axum::Json;
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use client::wire::{
+    Code, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary, RemainderValue,
+    RemaindersPurged,
+};
+use machine::limits::NAME_BYTES_MAX;
+use machine::remainders::{self, Page, PurgeRemainders, Purpose, Summary, Value};
+use machine::{Action, Body, Consistency, Index, Read, ReadValue, Right, TableId};
+
+use crate::codes::{self, ApiError};
+use crate::http::cursor;
+use crate::http::error_sets::{READ, WRITE, problems};
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::json::parse;
+use crate::limits::SCAN_ROWS_DEFAULT;
+use crate::principal::principal_of;
+use crate::service::{Api, Written};
+
+problems!(SummaryProblems: READ);
+problems!(ValuesProblems: READ, &[Code::UnknownTable]);
+problems!(PurgeProblems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
+
+impl Parameters for RemainderParameters {
+    const NAMES: &'static [&'static str] = &["limit", "cursor"];
+}
+
+/// Summarize an application's remainders
+///
+/// Remainders are the values that the cluster retains because a conversion or a move would lose them. The response
+/// contains no keys or values.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/remainders", tag = "applications", operation_id = "summarize_remainders",
+    responses((status = 200, description = "The counts and sizes.", body = RemainderList), SummaryProblems),
+)]
+pub(crate) async fn summary(api: Api, UrlPath(application): UrlPath<String>) -> Result<Json<RemainderList>, ApiError> {
+    let (index, page) = read(&api, &application, remainders::Request::Summary).await?;
+    let mut list = RemainderList::default();
+    list.index = index.0;
+    list.remainders = page.stores.into_iter().map(show_summary).collect();
+    Ok(Json(list))
+}
+
+/// List the values in a table's remainders
+///
+/// Returns one page. While the response has `next`, repeat the request with `cursor` set to it. A value that came from
+/// another table is omitted unless the caller may also read that table.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/remainders", tag = "reads", operation_id = "list_remainders",
+    params(RemainderParameters),
+    responses((status = 200, description = "The page.", body = RemainderPage), ValuesProblems),
+)]
+pub(crate) async fn values(
+    api: Api,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    headers: HeaderMap,
+    UrlQuery(parameters): UrlQuery<RemainderParameters>,
+) -> Result<Json<RemainderPage>, ApiError> {
+    let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
+    if limit == 0 {
+        return Err(ApiError::malformed("limit must be at least 1"));
+    }
+    let position = Position::parse(parameters.cursor.as_deref())?;
+    let (index, Page { mut stores, .. }) = read(&api, &application, remainders::Request::Summary).await?;
+    let catalog = api.cluster.catalog();
+    stores.retain(|store| store.table == table);
+    let is_declared = (catalog.applications.get(&application)).is_some_and(|it| it.tables.contains_key(&table));
+    if stores.is_empty() && !is_declared && parameters.cursor.is_none() {
+        let detail = format!("{application} has no table {table:?}, and no remainders of such a table");
+        return Err(ApiError::new(Code::UnknownTable, detail));
+    }
+    stores.retain(|store| store.store >= position.table);
+    let mut response = RemainderPage::default();
+    response.index = index.0;
+    let Some(&Summary { store, purpose, .. }) = stores.first() else {
+        return Ok(Json(response));
+    };
+    let after = position.key_in(store);
+    let (index, page) = read(&api, &application, remainders::Request::Values { store, after, limit }).await?;
+    let caller = principal_of(&headers).caller;
+    let may_read = |value: &Value| {
+        catalog.allows(
+            caller.as_ref(),
+            &Action::within(Right::Read, &application, &value.table),
+        )
+    };
+    let readable = page.values.into_iter().filter(may_read);
+    response.index = index.0;
+    response.values = readable.map(|value| show_value(value, purpose)).collect();
+    response.next = match page.next {
+        Some(key) => Some(Position::cursor(store, &key)),
+        None => stores.get(1).map(|next| Position::cursor(next.store, &[])),
+    };
+    Ok(Json(response))
+}
+
+/// Purge remainders
+///
+/// Permanently deletes the values of reverted versions, displaced values, or both. The request is rejected below level
+/// 4, while the application has an open change, and while a selected table is being converted.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/remainders/purge", tag = "applications", operation_id = "purge_remainders",
+    request_body(content = PurgeRemaindersRequest, description = "The values to delete.", example = json!({"displaced": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = RemaindersPurged), PurgeProblems),
+)]
+pub(crate) async fn purge(
+    api: Api,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Written<RemaindersPurged>, ApiError> {
+    let request = api.buffer_json(request, "a purge request").await?;
+    let body = purge_entry(application, &request.body)?;
+    let response = |index: Index| {
+        let mut purged = RemaindersPurged::default();
+        purged.index = index.0;
+        purged
+    };
+    api.commit(request, body, false, response).await
+}
+
+/// Validates the body of a purge request, and returns its log entry.
+pub(crate) fn purge_entry(application: String, body: &Bytes) -> Result<Body, ApiError> {
+    let request: PurgeRemaindersRequest = parse(body, "{\"table\", \"reverted\", \"displaced\"}")?;
+    if !request.reverted && !request.displaced {
+        return Err(ApiError::malformed(
+            "the request selects no values: set `reverted` or `displaced` to true",
+        ));
+    }
+    if request.table.as_ref().is_some_and(|table| table.len() > NAME_BYTES_MAX) {
+        return Err(ApiError::malformed(format!(
+            "`table` is too long: a name has at most {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(Body::PurgeRemainders(PurgeRemainders {
+        application,
+        table: request.table,
+        reverted: request.reverted,
+        displaced: request.displaced,
+    }))
+}
+
+/// Performs a linearizable read. The caller must check the permissions for the result.
+pub(crate) async fn read(
+    api: &Api,
+    application: &str,
+    request: remainders::Request,
+) -> Result<(Index, Page), ApiError> {
+    let application = application.to_owned();
+    let read = Read::Remainders { application, request };
+    let result = api.read(read, Consistency::Linearizable).await?;
+    let ReadValue::Remainders(page) = result.value else {
+        return Err(codes::wrong_value());
+    };
+    Ok((result.index, *page))
+}
+
+/// A position in a scan of several tables in ascending order of their ids.
+pub(crate) struct Position {
+    pub table: TableId,
+    after: Bytes,
+}
+
+impl Position {
+    pub fn cursor(table: TableId, after: &[u8]) -> String {
+        format!("{}-{}", table.0, cursor::to_hex(after))
+    }
+
+    /// Decodes a cursor. An absent or empty one denotes the start of the scan.
+    pub fn parse(text: Option<&str>) -> Result<Position, ApiError> {
+        let text = text.filter(|text| !text.is_empty()).unwrap_or("0-");
+        let position = text.split_once('-').and_then(|(table, after)| {
+            Some(Position {
+                table: TableId(table.parse().ok()?),
+                after: cursor::from_hex(after)?,
+            })
+        });
+        position.ok_or_else(|| ApiError::malformed("the cursor is invalid: use the previous page's `next`"))
+    }
+
+    /// Returns the key after which the scan of `table` continues. It is empty at the start of a table.
+    pub fn key_in(&self, table: TableId) -> Bytes {
+        if table == self.table {
+            self.after.clone()
+        } else {
+            Bytes::new()
+        }
+    }
+}
+
+fn show_summary(store: Summary) -> RemainderSummary {
+    let mut shown = RemainderSummary::default();
+    shown.table = store.table;
+    shown.version = store.version.map(|version| version.0);
+    shown.purpose = purpose_name(store.purpose).to_owned();
+    shown.count = store.totals.records;
+    shown.bytes = store.totals.bytes;
+    shown.rewritten = store.totals.rewritten;
+    shown
+}
+
+fn show_value(value: Value, purpose: Purpose) -> RemainderValue {
+    let mut shown = RemainderValue::default();
+    shown.table = value.table;
+    shown.key = value.key;
+    shown.pointer = value.pointer;
+    shown.value = value.value;
+    shown.version = value.version.0;
+    shown.purpose = purpose_name(purpose).to_owned();
+    shown.is_rewritten = value.is_rewritten;
+    shown
+}
+
+fn purpose_name(purpose: Purpose) -> &'static str {
+    match purpose {
+        Purpose::Active => "active",
+        Purpose::Previous => "previous",
+        Purpose::Reverted => "reverted",
+        Purpose::Displaced => "displaced",
+    }
+}

@@ -1,0 +1,94 @@
+//! Remainders and the dry runs of a change's steps, and the data that they reveal.
+
+use serde_json::{Value, json};
+
+use super::{Secured, request, text};
+use crate::binary::{CommandLine, assert_mentions, cluster};
+use crate::tables::package;
+
+/// Version 1 alone has the property `old`, and version 2 alone has `new`.
+const LOSSY_MOVE: &str = r#"
+[[moves]]
+from = "resources"
+to = "resources"
+document = '.document | if . then del(.properties.old) else null end'
+back = '.document | if . then del(.properties.new) else null end'
+"#;
+
+/// Upgrades `resources` with two rows, and writes `new` to both. Returns the change's id.
+fn upgrade_and_write(line: &CommandLine) -> String {
+    line.install("resources-1");
+    let rows = ["db", "web"].map(|id| json!({"id": id, "kind": "server", "properties": {"old": "1", "size": "2"}}));
+    line.ok(&["send", "resources", "import", &json!(rows).to_string()]);
+    let next = package("resources-1", "resources.wasm", |manifest| {
+        manifest.replace("version = 1\n", "version = 2\n") + LOSSY_MOVE
+    });
+    line.ok(&["app", "upgrade", "resources", &next.path().display().to_string()]);
+    for id in ["db", "web"] {
+        let set = json!({"id": id, "name": "new", "value": "classified"});
+        line.ok(&["send", "resources", "set", &set.to_string()]);
+    }
+    line.json(&["app", "show", "resources"])["reversible"].to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn finalize_reports_dropped_fields() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let change = upgrade_and_write(&line);
+    assert_eq!(line.json(&["change", "revert", &change, "--dry-run"])["version"], 1);
+    let preview = line.run_json(&["change", "finalize", &change, "--dry-run"]);
+    preview.error(5, "warnings");
+    assert_eq!(preview.json()["tables"][0]["fields"], json!({"/properties/old": 2}));
+    assert_mentions(&line.ok(&["change", "finalize", &change]), &["/properties/old: 2"]);
+    assert_mentions(
+        &line.fails(1, &["change", "revert", &change, "--dry-run"]),
+        &["finalized"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_readers_see_remainders_until_purged() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let change = upgrade_and_write(&line);
+    let mut node = Secured::secure(cluster).await;
+    node.add("deployer", &["change resources"]).await;
+
+    let path = format!("/v1/changes/{change}/finalize/dry-run");
+    let first = node.admin("POST", &path, &json!({"limit": 1})).await;
+    let second = node.admin("POST", &path, &json!({"cursor": first["next"]})).await;
+    assert_eq!(second["findings"]["fields"], json!({"/properties/old": 1}));
+    let response = node.send("deployer", request("POST", &path, r#"{"limit":1}"#)).await;
+    let redacted: Value = response.json().unwrap();
+    assert_eq!(redacted["findings"]["dropped"], 1, "{redacted}");
+    assert_eq!(redacted["findings"]["is_complete"], false);
+    assert!(redacted["next"].is_null() && !text(&response).contains("/properties"));
+
+    node.admin("POST", &format!("/v1/changes/{change}/revert"), &Value::Null)
+        .await;
+    let path = "/v1/apps/resources/tables/resources/remainders";
+    assert_eq!(node.send("deployer", request("GET", path, "")).await.status, 403);
+    let first = node.get(&format!("{path}?limit=1")).await;
+    let second = node
+        .get(&format!("{path}?cursor={}", first["next"].as_str().unwrap()))
+        .await;
+    assert_eq!(second["values"][0]["value"], "classified");
+    assert_ne!(first["values"][0]["key"], second["values"][0]["key"]);
+
+    node.add("reader", &[]).await;
+    let purge = request("POST", "/v1/apps/resources/remainders/purge", r#"{"reverted":true}"#);
+    assert_eq!(node.send("reader", purge).await.status, 403);
+    assert_eq!(node.audit("reader").await[0]["entry"], "PurgeRemainders");
+
+    node.admin("PUT", "/v1/access", &json!({"required": false})).await;
+    assert_mentions(&line.ok(&["app", "show", "resources"]), &["remainders: 2"]);
+    assert_mentions(
+        &line.ok(&["app", "remainders", "resources", "resources"]),
+        &["/properties/new", "classified"],
+    );
+    line.fails(2, &["app", "remainders", "resources", "--purge", "all"]);
+    assert_eq!(line.json(&["app", "remainders", "resources"])["purpose"], "reverted");
+    line.ok(&["app", "remainders", "resources", "--purge", "all", "--permanent"]);
+    assert_eq!(line.ok(&["app", "remainders", "resources", "--json"]), "");
+}
