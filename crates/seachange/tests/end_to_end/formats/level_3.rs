@@ -56,6 +56,12 @@ async fn assert_responses(fixtures: &Fixtures, node: &NodeProcess, prefix: &str)
 }
 
 async fn assert_all_data(fixtures: &Fixtures, node: &NodeProcess) {
+    // A restored node can serve requests before it has registered its own name in place of the provisional one.
+    crate::wait::wait_until(&environment::real::environment(), async || {
+        let admission = get(node, "/v1/admission").await;
+        !admission["names"].as_array().unwrap().contains(&json!("restored"))
+    })
+    .await;
     assert_responses(fixtures, node, "/").await;
     for recorded in fixtures.read("outputs.ndjson").lines().map(json_of) {
         let arguments: Vec<_> = recorded["command"]
