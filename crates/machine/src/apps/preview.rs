@@ -84,7 +84,6 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
     if let Some(before) = before {
         warn(before, plan, safeguards, &mut checks);
-        report_revert_losses(catalog, before, plan, safeguards, &mut checks);
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_upcasts(before, safeguards, &mut checks);
@@ -232,24 +231,6 @@ fn describe_revert_losses(
          fields that version {new} drops{rows}",
         Vec::from_iter(affected).join(", ")
     ))
-}
-
-/// Adds a warning if a revert can lose values.
-fn report_revert_losses(
-    catalog: &Catalog,
-    before: &Manifest,
-    plan: &PlanApplication,
-    safeguards: &Safeguards,
-    checks: &mut Vec<Check>,
-) {
-    if let Some(losses) = describe_revert_losses(catalog, before, plan, safeguards) {
-        let what = format!(
-            "if the change is reverted, {losses}. To retain them, first raise the cluster to level {} (seachange level \
-             raise)",
-            Feature::Remainders.level()
-        );
-        checks.push(warning("remainders", what));
-    }
 }
 
 /// Reports the tables that have a store for a reverted version. This is not a warning, because the store may be empty.
@@ -450,7 +431,7 @@ fn steps(
 
 fn describe_revert(catalog: &Catalog, before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> String {
     let writes = match describe_revert_losses(catalog, before, plan, safeguards) {
-        Some(losses) => format!("but {losses}"),
+        Some(losses) => format!("but {losses}. To retain them, first raise the level (seachange level raise)"),
         None => "and retains every acknowledged write".to_owned(),
     };
     let old = before.version;

@@ -257,9 +257,8 @@ fn lossy_revert_warns_below_level_4() {
         let mut run = Run::at(Level(level));
         run.switched(1, 1, &[]);
         let preview = preview_of(&run, &plan_of(manifest, finalize), Safeguards::default());
-        let has_warning = findings(&preview).contains(&("remainders", Verdict::Warning));
         let names_table = preview.steps.iter().any(|step| step.undo.contains("table notes"));
-        assert_eq!((has_warning, names_table), (warns, warns), "{preview:?}");
+        assert_eq!(names_table, warns, "{preview:?}");
     }
 }
 
