@@ -48,6 +48,7 @@ async fn set(context: &Context, client: &Client, next_id: &mut u64, delay_ms: u6
             key: *next_id,
             delay_ms,
             failing_ms: 0,
+            refuses: false,
         };
         *next_id += 1;
         if submit(context, client, APPLICATION, "set", json!(set)).await {
