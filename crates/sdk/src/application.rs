@@ -25,9 +25,9 @@ pub trait Application: Send + Sync {
     }
 
     /// Converts one document between this version's shape of a table and a shape that the manifest lists under
-    /// `converts`. A row is converted up when it was written by the old version, and down so that the upgrade can be
-    /// reverted. Converting up and then down must restore the original document. The conversion has access only to the
-    /// row.
+    /// `converts`, or between neighbouring shapes of its `chain`. A row is converted up when it was written by the old
+    /// version, and down so that the upgrade can be reverted. From level 4, the cluster retains the values that a round
+    /// trip would lose; below it, the conversions must be exact inverses. The conversion has access only to the row.
     ///
     /// # Errors
     /// Returns a refusal if the document cannot be converted. The command that needed the row then fails.

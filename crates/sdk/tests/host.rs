@@ -1,6 +1,6 @@
 //! The behavior of `Context` as applications see it.
 
-use sdk::testing::MemoryHost;
+use sdk::testing::{MemoryHost, write_row_schema};
 use sdk::{Application, Command, Context, Migration, Query, Refusal, Reply};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -333,4 +333,50 @@ fn expired_rows_are_hidden_without_running_timers() {
         assert_eq!(host.query(&Leases, "count", &()), Ok(count.into()));
         assert_eq!(host.apply(&Leases, "take", &()), Ok((count == 1).into()));
     }
+}
+
+/// An application that converts only between neighbouring shapes up to 3, and appends each new shape to the document.
+struct Neighbours;
+
+impl Application for Neighbours {
+    fn apply(&self, _: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
+        Err(command.unknown())
+    }
+
+    fn migrate(&self, row: Migration<'_>) -> Result<Vec<u8>, Refusal> {
+        match (row.from, row.to) {
+            (1 | 3, 2) | (2, 1 | 3) => sdk::to_json(&(row.json::<u32>()? * 10 + u32::from(row.to))),
+            _ => Err(row.unknown()),
+        }
+    }
+}
+
+#[test]
+fn chain_runs_each_conversion_in_order() {
+    let mut host = host();
+    host.migrate_chain(&Neighbours, "numbers", &[1, 2, 3]).unwrap();
+    assert_eq!(host.document("numbers", "007"), Some(723));
+    host.migrate_chain(&Neighbours, "numbers", &[3, 2, 1]).unwrap();
+    assert_eq!(host.document("numbers", "007"), Some(72321));
+}
+
+#[test]
+fn refused_chain_changes_no_row() {
+    let mut host = host();
+    let before = host.rows("numbers");
+    assert!(host.migrate_chain(&Neighbours, "numbers", &[1, 2, 4]).is_err());
+    assert_eq!(host.rows("numbers"), before);
+}
+
+#[test]
+fn row_schema_is_written_into_package() {
+    let package = std::env::temp_dir().join(format!("seachange-sdk-schemas-{}", std::process::id()));
+    for kind in ["integer", "null"] {
+        write_row_schema(&package, "numbers", &serde_json::json!({"type": kind})).unwrap();
+        let written = std::fs::read_to_string(package.join("schemas/tables/numbers.json")).unwrap();
+        assert_eq!(written, format!("{{\n  \"type\": \"{kind}\"\n}}\n"));
+    }
+    let error = write_row_schema(&package, "tables/numbers", &true).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);
+    std::fs::remove_dir_all(package).unwrap();
 }

@@ -2,6 +2,7 @@
 
 mod calls;
 mod indexes;
+mod schemas;
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ use crate::{Application, Command, Context, Host, Migration, Query, Refusal};
 use indexes::{Index, is_within};
 
 pub use calls::PendingCall;
+pub use schemas::write_row_schema;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -280,7 +282,7 @@ impl MemoryHost {
     }
 
     /// Converts every row of a table from one shape to another. A node does the same, row by row, after an upgrade or a
-    /// revert.
+    /// revert. Unlike a node, this host does not retain the values that a conversion drops.
     ///
     /// # Errors
     /// Returns the refusal if the application declines any row. No row is changed in that case.
@@ -305,6 +307,20 @@ impl MemoryHost {
             migrated.insert(key.clone(), application.migrate(row)?);
         }
         *rows = migrated;
+        Ok(())
+    }
+
+    /// Converts every row of a table from the first of `shapes` to the last, through each shape in between. For a table
+    /// with `shape = 3` and `chain = [1, 2]`, pass `&[1, 2, 3]` to upgrade, and `&[3, 2, 1]` to revert.
+    ///
+    /// # Errors
+    /// Returns the refusal if the application declines any row. No row is changed in that case.
+    pub fn migrate_chain(&mut self, application: &dyn Application, table: &str, shapes: &[u16]) -> Result<(), Refusal> {
+        let mut attempt = self.clone();
+        for link in shapes.windows(2) {
+            attempt.migrate_table(application, table, link[0], link[1])?;
+        }
+        *self = attempt;
         Ok(())
     }
 

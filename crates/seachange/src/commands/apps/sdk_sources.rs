@@ -10,7 +10,7 @@ macro_rules! sources {
 }
 
 /// All SDK files except `Cargo.toml`.
-const SOURCES: [(&str, &str); 28] = sources![
+const SOURCES: [(&str, &str); 29] = sources![
     "src/application.rs",
     "src/base64.rs",
     "src/blob.rs",
@@ -37,6 +37,7 @@ const SOURCES: [(&str, &str); 28] = sources![
     "src/testing/mod.rs",
     "src/testing/calls.rs",
     "src/testing/indexes.rs",
+    "src/testing/schemas.rs",
     "src/timer.rs",
     "src/unknown.rs",
 ];
