@@ -26,6 +26,8 @@ fn demo_loses_and_duplicates_nothing() {
     assert!(report["acknowledged"].as_u64() > Some(1000), "{report}");
     assert_eq!(report["switch"]["failed"], 0, "{report}");
     assert_eq!(report["revert"]["failed"], 0, "{report}");
+    assert!(report["lossy"]["checked"].as_u64() > Some(2000), "{report}");
+    assert_eq!(report["lossy"]["wrong"], 0, "{report}");
     assert!(
         report["revert"]["index"].as_u64() > report["switch"]["index"].as_u64(),
         "{report}"

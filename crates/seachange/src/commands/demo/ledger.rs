@@ -42,6 +42,14 @@ pub fn ledger_3() -> anyhow::Result<Package> {
     Package::embedded(include_str!("../../../bundled/ledger-3/manifest.toml"), MODULES[2])
 }
 
+/// Returns the embedded package of ledger 4: the module of ledger 2, with a move that has no inverse.
+///
+/// # Errors
+/// The embedded package is invalid.
+pub fn ledger_4() -> anyhow::Result<Package> {
+    Package::embedded(include_str!("ledger-4.toml"), MODULES[1])
+}
+
 /// Returns the embedded package of the TypeScript ledger, which is a version 2 that behaves like ledger 1.
 ///
 /// # Errors
@@ -170,8 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn embedded_packages_are_ledger_1_and_2() {
-        for (package, version) in [(ledger_1(), 1), (ledger_2(), 2)] {
+    fn embedded_packages_have_their_versions() {
+        for (package, version) in [(ledger_1(), 1), (ledger_2(), 2), (ledger_4(), 4)] {
             let package = package.unwrap();
             assert_eq!(
                 (package.manifest.application.as_str(), package.manifest.version),

@@ -1,6 +1,8 @@
 //! The first demo scenario. Many clients send transfers while a new version is rehearsed and activated, the leader is
-//! killed, and a broken version is deployed and automatically reverted.
+//! killed, a broken version is deployed and automatically reverted, and a change without an inverse is reverted and
+//! repeated.
 
+mod lossy;
 pub mod report;
 pub mod tally;
 mod timeline;
@@ -9,6 +11,7 @@ pub mod typescript;
 mod verify;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -58,14 +61,14 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let installed = ledger::ledger_1()?.plan(&admin, &PlanOptions::default()).await?;
     switched(&admin, installed, environment).await?;
     output::progress(format!("opening {} accounts", output::grouped(plan.accounts.into())));
-    let owner = |number| format!("Owner {number}");
-    let opened = open_accounts(plan.accounts, owner, &addresses, environment).await?;
+    let mut opened = open_accounts(plan.accounts, lossy::owner, &addresses, environment).await?;
     let before = verify::balance_sum(&admin).await?;
 
     output::progress(format!("sending transfers from {CLIENTS} clients"));
     let send = |sender| send_transfers(sender, plan.accounts);
     let running = Load::start(CLIENTS, &addresses, environment, send)?;
-    let timeline = timeline(&mut cluster, &running, plan.length, environment).await?;
+    let timeline = timeline(&mut cluster, &running, plan, environment).await?;
+    opened.extend(timeline.opened.clone());
     let sent = running.stop().await;
 
     output::progress("verifying every transfer against the event stream and the accounts");
@@ -78,7 +81,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
         timeline.switch_index,
     );
     let mut report = timeline.report(&sent);
-    report.acknowledged += u64::from(plan.accounts);
+    report.acknowledged += opened.len() as u64;
     report.lost = opened.keys().filter(|id| !found.accounts.contains_key(*id)).count() as u64;
     report.balance_sum = BalanceSum {
         before,
@@ -140,12 +143,22 @@ pub(super) async fn open_accounts(
     addresses: &[String],
     environment: &Environment,
 ) -> anyhow::Result<BTreeMap<String, i64>> {
+    open_range(0..accounts, owner, OPENING_BALANCE, addresses, environment).await
+}
+
+async fn open_range(
+    numbers: Range<u32>,
+    owner: fn(u32) -> String,
+    balance: i64,
+    addresses: &[String],
+    environment: &Environment,
+) -> anyhow::Result<BTreeMap<String, i64>> {
     let client = client_at(addresses, environment)?;
-    let opened = (0..accounts).map(|number| {
+    let opened = numbers.map(|number| {
         let open = ledger::Open {
             id: ledger::account_id(number),
             owner: owner(number),
-            balance: OPENING_BALANCE,
+            balance,
         };
         let client = &client;
         async move {
@@ -167,11 +180,12 @@ pub(super) async fn open_accounts(
 }
 
 /// Runs the phases of the scenario while the transfers continue: it switches to the new version, kills and restarts the
-/// leader, and deploys the broken version, which is reverted automatically. Steady-state periods separate the phases.
+/// leader, deploys the broken version, which is reverted automatically, and makes the change without an inverse.
+/// Steady-state periods separate the phases.
 async fn timeline(
     cluster: &mut LocalCluster,
     load: &Load<Vec<Transfer>>,
-    length: Duration,
+    Plan { length, accounts }: Plan,
     environment: &Environment,
 ) -> anyhow::Result<Timeline> {
     let start = load.mark();
@@ -214,6 +228,9 @@ async fn timeline(
     let index = output::grouped(reverted.index);
     output::progress(format!("automatically reverted in entry {index}"));
 
+    let (checks, opened) = lossy::run(accounts, &cluster.addresses(), environment).await?;
+    let lossy = load.since(revert.to);
+
     let passed = environment.clock.now() - start.at;
     environment.sleep(length.saturating_sub(passed).max(SETTLE)).await;
     Ok(Timeline {
@@ -228,5 +245,8 @@ async fn timeline(
         rows_converted,
         revert,
         reverted,
+        lossy,
+        checks,
+        opened,
     })
 }

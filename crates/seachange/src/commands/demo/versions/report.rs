@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+pub use super::lossy::Checks;
 use super::tally::Findings;
 use crate::cli::output::{self, grouped};
 use crate::commands::demo::failed_checks;
@@ -30,6 +31,8 @@ pub struct Report {
     pub conversion: ConversionReport,
     /// Results for the switch to the broken version and its revert.
     pub revert: RevertReport,
+    /// Results for the change without an inverse.
+    pub lossy: LossyReport,
     /// Results for the steady-state periods between the other phases.
     pub steady: SteadyReport,
     /// The sum of all balances.
@@ -45,7 +48,7 @@ pub struct Report {
     /// Acknowledgements per second, over the whole run.
     pub per_second: u64,
     /// Whether all checks passed, and no request failed or was retried during the rehearsal, the switch, the conversion
-    /// or the revert.
+    /// or the revert. During the change without an inverse, requests may be retried, but must not fail.
     pub ok: bool,
 }
 
@@ -91,6 +94,15 @@ pub struct RevertReport {
     pub index: u64,
     /// Position in that entry, counted from 0, of the command that trapped. The previous version handled it instead.
     pub command: u64,
+    #[serde(flatten)]
+    pub impact: Impact,
+}
+
+/// Results for the change without an inverse, its revert, and the second upgrade.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct LossyReport {
+    #[serde(flatten)]
+    pub checks: Checks,
     #[serde(flatten)]
     pub impact: Impact,
 }
@@ -145,6 +157,8 @@ impl Report {
             (conversion.retried, "requests were retried while rows were converted"),
             (revert.failed, "requests failed at the revert"),
             (revert.retried, "requests were retried at the revert"),
+            (self.lossy.checks.wrong, "rows were wrong after the lossy change"),
+            (self.lossy.impact.failed, "requests failed during the lossy change"),
         ]);
         if self.balance_sum.before != self.balance_sum.after {
             problems.push("the sum of all balances has changed".into());
@@ -185,6 +199,14 @@ impl Report {
             self.revert.command,
             grouped(self.revert.index)
         );
+        let lossy = match self.lossy.checks {
+            Checks { checked: 0, .. } => "skipped".to_owned(),
+            Checks { checked, wrong } => format!(
+                "ledger 4 was reverted and deployed again: {} rows checked, {} wrong",
+                grouped(checked),
+                grouped(wrong)
+            ),
+        };
         let digests = if self.digests_equal { "equal" } else { "DIFFERENT" };
         output::fields([
             ("commands acknowledged", format!("{total} ({rate} per second)")),
@@ -198,6 +220,7 @@ impl Report {
             ("version switch", switch),
             ("rows converted", conversion),
             ("broken version", revert),
+            ("lossy change", lossy),
             ("sum of all balances before", money(self.balance_sum.before)),
             ("sum of all balances after", money(self.balance_sum.after)),
             ("running digest on all nodes", digests.into()),
@@ -212,6 +235,7 @@ impl Report {
             self.kill,
             self.conversion.impact,
             self.revert.impact,
+            self.lossy.impact,
         ];
         let steady = Impact {
             gap_ms: self.steady.gap_ms,
@@ -219,8 +243,17 @@ impl Report {
             retried: self.retried.saturating_sub(phases.iter().map(|it| it.retried).sum()),
         };
         let row = |name: &str, cell: fn(Impact) -> String| {
-            let [rehearsal, switch, kill, conversion, revert] = phases.map(cell);
-            [name.into(), cell(steady), rehearsal, switch, kill, conversion, revert]
+            let [rehearsal, switch, kill, conversion, revert, lossy] = phases.map(cell);
+            [
+                name.into(),
+                cell(steady),
+                rehearsal,
+                switch,
+                kill,
+                conversion,
+                revert,
+                lossy,
+            ]
         };
         let heading = [
             "",
@@ -230,6 +263,7 @@ impl Report {
             "leader killed",
             "rows converted",
             "broken version",
+            "lossy change",
         ];
         let rows = [
             row("longest time without an acknowledgement", |it| {
@@ -286,6 +320,13 @@ mod tests {
                 command: 17,
                 impact: impact(6.1, 0),
             },
+            lossy: LossyReport {
+                checks: Checks {
+                    checked: 2_042,
+                    wrong: 0,
+                },
+                impact: impact(7.0, 0),
+            },
             steady: SteadyReport { gap_ms: 4.2 },
             balance_sum: BalanceSum {
                 before: 100_000_000,
@@ -321,7 +362,7 @@ mod tests {
 
     #[test]
     fn any_single_problem_fails_the_report() {
-        let spoil: [fn(&mut Report); 11] = [
+        let spoil: [fn(&mut Report); 13] = [
             |report| report.lost = 1,
             |report| report.digests_equal = false,
             |report| report.balance_sum.after += 1,
@@ -333,6 +374,8 @@ mod tests {
             |report| report.conversion.impact.retried = 1,
             |report| report.revert.impact.retried = 1,
             |report| report.revert.impact.failed = 1,
+            |report| report.lossy.checks.wrong = 1,
+            |report| report.lossy.impact.failed = 1,
         ];
         for spoil in spoil {
             let mut report = report();
@@ -374,6 +417,8 @@ mod tests {
             ("conversion", "gap_ms"),
             ("revert", "index"),
             ("revert", "gap_ms"),
+            ("lossy", "checked"),
+            ("lossy", "wrong"),
             ("steady", "gap_ms"),
             ("balance_sum", "before"),
             ("balance_sum", "after"),

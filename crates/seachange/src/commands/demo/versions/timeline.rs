@@ -1,8 +1,13 @@
 //! The phases of the demo, and their effect on the clients.
 
+use std::collections::BTreeMap;
+
 use client::wire::{RehearsalRecord, RevertedAt};
 
-use super::report::{BalanceSum, ConversionReport, RehearsalReport, Report, RevertReport, SteadyReport, SwitchReport};
+use super::lossy::Checks;
+use super::report::{
+    BalanceSum, ConversionReport, LossyReport, RehearsalReport, Report, RevertReport, SteadyReport, SwitchReport,
+};
 use super::tally::Transfer;
 use crate::cli::output::per_second;
 use crate::commands::demo::load::{End, Mark, Phase, Sent};
@@ -26,6 +31,11 @@ pub struct Timeline {
     /// The upgrade to the broken version, its revert, and the stabilization period that follows it.
     pub revert: Phase,
     pub reverted: RevertedAt,
+    /// The change without an inverse, its revert, and the second upgrade.
+    pub lossy: Phase,
+    pub checks: Checks,
+    /// The balances of the accounts that were opened during that change.
+    pub opened: BTreeMap<String, i64>,
 }
 
 impl Timeline {
@@ -37,7 +47,7 @@ impl Timeline {
             before,
             Phase::between(self.switch.to, self.kill.from),
             Phase::between(self.kill.to, self.conversion.from),
-            Phase::between(self.revert.to, self.whole.to),
+            Phase::between(self.lossy.to, self.whole.to),
         ];
         let steady_gaps_ms = steady.into_iter().map(|phase| sent.impact(phase).gap_ms);
         let ends = || sent.by_client.iter().flatten().map(|transfer| transfer.end);
@@ -69,6 +79,10 @@ impl Timeline {
                 index: self.reverted.index,
                 command: self.reverted.command,
                 impact: sent.impact(self.revert),
+            },
+            lossy: LossyReport {
+                checks: self.checks,
+                impact: sent.impact(self.lossy),
             },
             steady: SteadyReport {
                 gap_ms: steady_gaps_ms.fold(0.0, f64::max),
