@@ -5,4 +5,5 @@ pub(crate) mod indexes;
 pub(crate) mod json;
 pub(crate) mod moves;
 pub(crate) mod remainders;
+pub(crate) mod schema;
 pub(crate) mod timers;

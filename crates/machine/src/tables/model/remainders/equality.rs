@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use crate::tables::model::json::{self, Items};
 
 /// The nesting depth below which values are compared as bytes.
-pub(super) const DEPTH_MAX: usize = 32;
+pub(crate) const DEPTH_MAX: usize = 32;
 
 /// The values of an object by their unescaped names.
-pub(super) type Members<'d> = BTreeMap<Cow<'d, str>, &'d [u8]>;
+pub(crate) type Members<'d> = BTreeMap<Cow<'d, str>, &'d [u8]>;
 
 /// Returns an object's members. Returns `None` for any other value, and for an object with invalid or duplicate names.
-pub(super) fn members(value: &[u8]) -> Option<Members<'_>> {
+pub(crate) fn members(value: &[u8]) -> Option<Members<'_>> {
     let value = value.trim_ascii();
     if !value.starts_with(b"{") || !json::is_regular_object(value) {
         return None;
@@ -29,7 +29,7 @@ pub(super) fn members(value: &[u8]) -> Option<Members<'_>> {
 }
 
 /// Unescapes a member's quoted name.
-pub(super) fn name(quoted: &[u8]) -> Option<Cow<'_, str>> {
+pub(crate) fn name(quoted: &[u8]) -> Option<Cow<'_, str>> {
     match json::text(quoted)? {
         Cow::Borrowed(name) => std::str::from_utf8(name).ok().map(Cow::Borrowed),
         Cow::Owned(name) => String::from_utf8(name).ok().map(Cow::Owned),
@@ -56,7 +56,7 @@ fn is_equal_at(one: &[u8], other: &[u8], depth: usize) -> bool {
     }
 }
 
-fn elements(value: &[u8]) -> Option<Vec<&[u8]>> {
+pub(crate) fn elements(value: &[u8]) -> Option<Vec<&[u8]>> {
     let value = value.trim_ascii();
     let mut items = Items::of(value);
     let elements = items.with_values().map(|(_, element)| element).collect();
@@ -64,7 +64,7 @@ fn elements(value: &[u8]) -> Option<Vec<&[u8]>> {
 }
 
 /// Returns a number's sign, significant digits and exponent. Floating point would equate different large integers.
-fn number(text: &[u8]) -> Option<(bool, String, i64)> {
+pub(crate) fn number(text: &[u8]) -> Option<(bool, String, i64)> {
     let text = std::str::from_utf8(text).ok()?;
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));

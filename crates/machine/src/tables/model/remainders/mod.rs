@@ -3,7 +3,7 @@
 //! The catalog lists each application's *stores*. A store is a table that only the host writes, and holds the remainders
 //! of one table in one layout. Discarding all of them therefore takes one catalog update.
 
-mod equality;
+pub(super) mod equality;
 pub(crate) mod listing;
 pub(crate) mod patch;
 pub(crate) mod rows;

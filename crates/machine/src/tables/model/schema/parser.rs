@@ -1,0 +1,436 @@
+//! Parsing. Each node stands for a set of subschemas that apply to the same value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+use super::numbers::Number;
+use super::validation::canonical;
+use super::{ANY, Alternative, Budget, Kind, Node, NodeId, SCHEMA_STEPS_MAX, Schema};
+use crate::tables::model::json;
+use crate::tables::model::remainders::equality::{DEPTH_MAX, Members, elements, members, name};
+
+/// The cost of an alternative, which bounds the memory of a schema.
+const ALTERNATIVE_STEPS: usize = 32;
+const BOUND_BYTES_MAX: usize = 128;
+
+const KINDS: [(Kind, &str); 6] = [
+    (Kind::Null, "null"),
+    (Kind::Boolean, "boolean"),
+    (Kind::Number, "number"),
+    (Kind::String, "string"),
+    (Kind::Array, "array"),
+    (Kind::Object, "object"),
+];
+
+impl Schema {
+    /// Parses a schema. If it is malformed or too complex, everything about it is undecidable.
+    pub(crate) fn parse(text: &[u8]) -> Schema {
+        let mut parser = Parser {
+            budget: Budget(SCHEMA_STEPS_MAX),
+            sets: vec![Vec::new()],
+            ids: BTreeMap::from([(Vec::new(), ANY)]),
+            objects: BTreeMap::new(),
+            is_exclusive: false,
+        };
+        let (root, nodes) = parser.run(text.trim_ascii()).unzip();
+        Schema {
+            nodes: nodes.unwrap_or_default(),
+            root,
+            digest: Sha256::digest(text).into(),
+        }
+    }
+}
+
+/// A subschema, and the enclosing schema that its references start at.
+#[derive(Clone, Copy)]
+struct Source<'t> {
+    text: &'t [u8],
+    base: &'t [u8],
+}
+
+/// The keywords of one subschema.
+#[derive(Clone)]
+struct Part<'t> {
+    keywords: Rc<Members<'t>>,
+    base: &'t [u8],
+    is_resolved: bool,
+}
+
+impl<'t> Part<'t> {
+    fn get(&self, keyword: &str) -> Option<&'t [u8]> {
+        self.keywords.get(keyword).copied()
+    }
+
+    fn source(&self, text: &'t [u8]) -> Source<'t> {
+        Source { text, base: self.base }
+    }
+
+    fn child(&self, keyword: &str) -> Option<Source<'t>> {
+        self.get(keyword).map(|text| self.source(text))
+    }
+
+    /// Returns the key pattern and value schema of a map with one pattern. Schemars generates this for integer keys.
+    fn pattern_map(&self) -> Option<(String, Source<'t>)> {
+        let is_closed = self.get("additionalProperties")? == b"false" && self.get("properties").is_none();
+        let mut patterns = members(self.get("patternProperties")?)?;
+        let (pattern, text) = patterns.pop_first()?;
+        (is_closed && patterns.is_empty()).then(|| (json::quoted(&pattern), self.source(text)))
+    }
+}
+
+/// A union of intersections.
+type Union<'t> = Vec<Vec<Part<'t>>>;
+
+/// Subschemas are identified by their addresses. They are all slices of one text, so their order is deterministic.
+struct Parser<'t> {
+    budget: Budget,
+    sets: Vec<Vec<Source<'t>>>,
+    ids: BTreeMap<Vec<*const u8>, NodeId>,
+    objects: BTreeMap<*const u8, Rc<Members<'t>>>,
+    /// Whether the current node uses `oneOf`.
+    is_exclusive: bool,
+}
+
+impl<'t> Parser<'t> {
+    fn run(&mut self, text: &'t [u8]) -> Option<(NodeId, Vec<Node>)> {
+        let root = self.node(vec![Source { text, base: text }])?;
+        let mut nodes = Vec::<Node>::new();
+        while let Some(sources) = self.sets.get(nodes.len()).cloned() {
+            self.is_exclusive = false;
+            let mut alternatives = Vec::new();
+            for parts in self.intersection(vec![Vec::new()], sources, 0)? {
+                self.add_alternatives(&parts, &mut alternatives)?;
+            }
+            nodes.push(Node {
+                is_free_form: nodes.first().is_none_or(|any| *any.alternatives == *alternatives),
+                is_exclusive: self.is_exclusive,
+                alternatives: alternatives.into(),
+            });
+        }
+        Some((root, nodes))
+    }
+
+    /// Returns the node for the intersection of `sources`, and schedules it for parsing if it is new.
+    fn node(&mut self, mut sources: Vec<Source<'t>>) -> Option<NodeId> {
+        self.budget.spend(1 + sources.len())?;
+        sources.retain(|source| !matches!(source.text, b"true" | b"{}"));
+        // All plain references to a definition share one node.
+        for source in sources.iter_mut().filter(|source| source.text.starts_with(b"{")) {
+            let keywords = self.object(source.text)?;
+            if let Some(reference) = keywords.get("$ref").filter(|_| keywords.len() == 1) {
+                *source = self.resolve(source.base, reference).unwrap_or(*source);
+            }
+        }
+        sources.sort_by_key(|source| source.text.as_ptr());
+        sources.dedup_by_key(|source| source.text.as_ptr());
+        let key = sources.iter().map(|source| source.text.as_ptr()).collect();
+        Some(*self.ids.entry(key).or_insert_with(|| {
+            self.sets.push(sources);
+            self.sets.len() - 1
+        }))
+    }
+
+    fn object(&mut self, text: &'t [u8]) -> Option<Rc<Members<'t>>> {
+        if !self.objects.contains_key(&text.as_ptr()) {
+            self.budget.scan(text)?;
+            self.objects.insert(text.as_ptr(), Rc::new(members(text)?));
+        }
+        self.objects.get(&text.as_ptr()).cloned()
+    }
+
+    fn list(&mut self, text: Option<&'t [u8]>) -> Option<Vec<&'t [u8]>> {
+        self.budget.scan(text.unwrap_or_default())?;
+        text.map_or(Some(Vec::new()), elements)
+    }
+
+    /// Resolves a reference that is a JSON pointer in a URI fragment.
+    fn resolve(&mut self, mut base: &'t [u8], reference: &[u8]) -> Option<Source<'t>> {
+        self.budget.scan(reference)?;
+        let reference = percent_decoded(&name(reference)?)?;
+        let mut tokens = reference.split('/');
+        tokens.next().filter(|first| *first == "#")?;
+        let mut text = base;
+        for token in tokens {
+            text = if text.starts_with(b"[") {
+                self.list(Some(text))?.get(token.parse::<usize>().ok()?)?
+            } else {
+                let object = self.object(text)?;
+                base = if has_id(&object) { text } else { base };
+                object.get(&*json::unescaped(token))?
+            };
+        }
+        Some(Source { text, base })
+    }
+
+    fn expand(&mut self, source: Source<'t>, depth: usize) -> Option<Union<'t>> {
+        self.budget.spend(1).filter(|()| depth < DEPTH_MAX)?;
+        let keywords = match source.text {
+            b"true" => return Some(vec![Vec::new()]),
+            b"false" => return Some(Vec::new()),
+            text => self.object(text)?,
+        };
+        let base = if has_id(&keywords) { source.text } else { source.base };
+        let target = keywords.get("$ref").and_then(|reference| self.resolve(base, reference));
+        let part = Part {
+            keywords,
+            base,
+            is_resolved: target.is_some(),
+        };
+        if matches!(part.get("not"), Some(b"{}" | b"true")) {
+            return Some(Vec::new());
+        }
+        self.is_exclusive |= part.get("oneOf").is_some();
+        let all = self.list(part.get("allOf"))?.into_iter().map(|text| part.source(text));
+        let mut union = self.intersection(vec![vec![part.clone()]], all.chain(target).collect(), depth + 1)?;
+        for list in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| part.get(keyword)) {
+            let mut choices = Vec::new();
+            for text in self.list(Some(list))? {
+                choices.extend(self.expand(part.source(text), depth + 1)?);
+            }
+            union = self.product(&union, &choices)?;
+        }
+        Some(union)
+    }
+
+    fn intersection(&mut self, union: Union<'t>, sources: Vec<Source<'t>>, depth: usize) -> Option<Union<'t>> {
+        sources.into_iter().try_fold(union, |union, source| {
+            let other = self.expand(source, depth)?;
+            self.product(&union, &other)
+        })
+    }
+
+    fn product(&mut self, one: &Union<'t>, other: &Union<'t>) -> Option<Union<'t>> {
+        let mut product = Vec::new();
+        for left in one {
+            for right in other {
+                self.budget.spend(1 + left.len() + right.len())?;
+                product.push([left.as_slice(), right].concat());
+            }
+        }
+        Some(product)
+    }
+
+    fn add_alternatives(&mut self, parts: &[Part<'t>], alternatives: &mut Vec<Alternative>) -> Option<()> {
+        let mut types = Vec::new();
+        for text in parts.iter().filter_map(|part| part.get("type")) {
+            self.budget.scan(text)?;
+            let names = elements(text).unwrap_or_else(|| vec![text]).into_iter();
+            let is_known = |name: &str| name == "integer" || KINDS.iter().any(|(_, known)| name == *known);
+            types.push(
+                names
+                    .map(|it| name(it).filter(|it| is_known(it)))
+                    .collect::<Option<BTreeSet<_>>>()?,
+            );
+        }
+        for (kind, name) in KINDS {
+            if !types
+                .iter()
+                .all(|it| it.contains(name) || (kind == Kind::Number && it.contains("integer")))
+            {
+                continue;
+            }
+            let mut alternative = Alternative {
+                kind,
+                ..Alternative::default()
+            };
+            alternative.range.is_integer = kind != Kind::Number || types.iter().any(|it| !it.contains("number"));
+            for part in parts {
+                self.add_assertions(part, &mut alternative)?;
+            }
+            match kind {
+                Kind::Object => self.add_members(parts, &mut alternative)?,
+                Kind::Array => self.add_elements(parts, &mut alternative)?,
+                _ => {}
+            }
+            if kind != Kind::Number {
+                alternative.range.at_least(Number::default(), false)?;
+            }
+            if !alternative.range.is_empty() && !alternative.values.as_ref().is_some_and(BTreeSet::is_empty) {
+                self.budget.spend(ALTERNATIVE_STEPS)?;
+                alternatives.push(alternative);
+            }
+        }
+        Some(())
+    }
+
+    fn add_assertions(&mut self, part: &Part<'t>, alternative: &mut Alternative) -> Option<()> {
+        for (keyword, value) in part.keywords.iter() {
+            self.budget.scan(keyword.as_bytes())?;
+            if is_assertion(keyword, alternative.kind, part) {
+                self.budget.scan(value)?;
+                if constrain(alternative, keyword, value, part).is_none() {
+                    self.budget.spend(ALTERNATIVE_STEPS)?;
+                    alternative
+                        .undecidable
+                        .push((keyword.to_string(), Bytes::copy_from_slice(value)));
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn add_members(&mut self, parts: &[Part<'t>], object: &mut Alternative) -> Option<()> {
+        let mut layers = Vec::new();
+        let mut names = BTreeSet::new();
+        for part in parts {
+            let fields = part
+                .get("properties")
+                .map_or(Some(Rc::default()), |text| self.object(text))?;
+            for name in fields.keys() {
+                self.budget.scan(name.as_bytes())?;
+                names.insert(name.to_string());
+            }
+            for required in self.list(part.get("required"))? {
+                object.required.insert(name(required)?.into_owned());
+            }
+            let rest = match part.get("patternProperties") {
+                Some(_) => part.pattern_map().map(|(_, values)| values),
+                None => part.child("additionalProperties"),
+            };
+            layers.push((part, fields, rest));
+        }
+        for name in names.union(&object.required) {
+            self.budget.spend(layers.len())?;
+            let sources = (layers.iter())
+                .filter_map(|(part, fields, rest)| fields.get(name.as_str()).map(|text| part.source(text)).or(*rest));
+            object.fields.insert(name.clone(), self.node(sources.collect())?);
+        }
+        let rest: Vec<_> = layers.iter().filter_map(|(_, _, rest)| *rest).collect();
+        let may_declare = object
+            .undecidable
+            .iter()
+            .any(|(keyword, value)| match keyword.as_str() {
+                "$ref" | "$dynamicRef" | "patternProperties" | "unevaluatedProperties" => value != "false",
+                "then" | "else" | "dependentSchemas" => {
+                    let value = String::from_utf8_lossy(value);
+                    value.contains("roperties\"") || value.contains("$ref")
+                }
+                _ => false,
+            });
+        object.is_map = rest.iter().all(|rest| rest.text != b"false")
+            && (may_declare || !rest.is_empty() || parts.iter().all(|part| part.get("properties").is_none()));
+        object.rest = self.node(rest)?;
+        object.names = self.node(parts.iter().filter_map(|part| part.child("propertyNames")).collect())?;
+        Some(())
+    }
+
+    fn add_elements(&mut self, parts: &[Part<'t>], array: &mut Alternative) -> Option<()> {
+        let mut layers = Vec::new();
+        for part in parts {
+            let rest = part.child("items").filter(|items| !items.text.starts_with(b"["));
+            layers.push((part, self.list(part.get("prefixItems"))?, rest));
+        }
+        for position in 0..=layers.iter().map(|(_, prefix, _)| prefix.len()).max().unwrap_or(0) {
+            self.budget.spend(layers.len())?;
+            let sources: Vec<_> = (layers.iter())
+                .filter_map(|(part, prefix, rest)| prefix.get(position).map(|text| part.source(text)).or(*rest))
+                .collect();
+            if sources.iter().any(|source| source.text == b"false") {
+                array.range.at_most(Number::of(position), false)?;
+            }
+            array.prefix.push(self.node(sources)?);
+        }
+        array.rest = array.prefix.pop()?;
+        Some(())
+    }
+}
+
+fn has_id(keywords: &Members<'_>) -> bool {
+    keywords
+        .get("$id")
+        .is_some_and(|id| id.starts_with(b"\"") && !id.starts_with(b"\"#"))
+}
+
+/// Returns whether a keyword may constrain values of a kind in a way that the edges of the graph do not express.
+fn is_assertion(keyword: &str, kind: Kind, part: &Part<'_>) -> bool {
+    match keyword {
+        "$schema" | "$id" | "id" | "$anchor" | "$dynamicAnchor" | "$vocabulary" | "$comment" | "$defs"
+        | "definitions" | "title" | "description" | "default" | "deprecated" | "readOnly" | "writeOnly"
+        | "examples" | "contentEncoding" | "contentMediaType" | "contentSchema" => false,
+        "type" | "allOf" | "anyOf" | "oneOf" | "properties" | "required" | "propertyNames" | "prefixItems" => false,
+        "$ref" => !part.is_resolved,
+        "items" => kind == Kind::Array && part.get(keyword).is_some_and(|items| items.starts_with(b"[")),
+        "additionalProperties" => kind == Kind::Object && part.get("patternProperties").is_some(),
+        "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => kind == Kind::Number,
+        "minLength" | "maxLength" | "pattern" => kind == Kind::String,
+        "format" => matches!(kind, Kind::Number | Kind::String),
+        "minItems" | "maxItems" | "uniqueItems" | "contains" | "minContains" | "maxContains" | "unevaluatedItems" => {
+            kind == Kind::Array
+        }
+        "minProperties"
+        | "maxProperties"
+        | "patternProperties"
+        | "unevaluatedProperties"
+        | "dependentRequired"
+        | "dependentSchemas" => kind == Kind::Object,
+        _ => !keyword.starts_with("x-"),
+    }
+}
+
+/// Applies an assertion. Returns `None` if it is undecidable.
+fn constrain(alternative: &mut Alternative, keyword: &str, value: &[u8], part: &Part<'_>) -> Option<()> {
+    let bound = || Number::parse(value).filter(|_| value.len() <= BOUND_BYTES_MAX);
+    let range = &mut alternative.range;
+    match keyword {
+        "minimum" | "minLength" | "minItems" => range.at_least(bound()?, false),
+        "maximum" | "maxLength" | "maxItems" => range.at_most(bound()?, false),
+        "exclusiveMinimum" => range.at_least(bound()?, true),
+        "exclusiveMaximum" => range.at_most(bound()?, true),
+        "uniqueItems" => (value == b"false").then_some(()),
+        "additionalProperties" => part.pattern_map().map(drop),
+        "patternProperties" => {
+            alternative
+                .undecidable
+                .push(("pattern".into(), part.pattern_map()?.0.into()));
+            Some(())
+        }
+        "const" | "enum" => {
+            let listed = if keyword == "enum" {
+                elements(value)?
+            } else {
+                vec![value]
+            };
+            let listed = listed
+                .into_iter()
+                .filter(|value| Kind::of(value) == Some(alternative.kind));
+            let mut values: BTreeSet<_> = listed.map(canonical).collect::<Option<_>>()?;
+            values.retain(|value| alternative.values.iter().all(|earlier| earlier.contains(value)));
+            alternative.values = Some(values);
+            Some(())
+        }
+        // The SDKs' decoders enforce these widths, but the generators state them only as formats.
+        "format" if alternative.kind == Kind::Number => {
+            let (low, high): (i128, u128) = match &*name(value)? {
+                "bigint" | "float" | "double" => return Some(()),
+                "int8" => (i8::MIN.into(), i8::MAX as u128),
+                "int16" => (i16::MIN.into(), i16::MAX as u128),
+                "int32" => (i32::MIN.into(), i32::MAX as u128),
+                "int64" => (i64::MIN.into(), i64::MAX as u128),
+                "int128" => (i128::MIN, i128::MAX as u128),
+                "uint8" => (0, u8::MAX.into()),
+                "uint16" => (0, u16::MAX.into()),
+                "uint32" => (0, u32::MAX.into()),
+                "uint64" => (0, u64::MAX.into()),
+                "uint128" => (0, u128::MAX),
+                _ => return None,
+            };
+            range.at_least(Number::of(low), false)?;
+            range.at_most(Number::of(high), false)
+        }
+        _ => None,
+    }
+}
+
+fn percent_decoded(text: &str) -> Option<String> {
+    let mut chunks = text.split('%');
+    let mut decoded = chunks.next()?.as_bytes().to_vec();
+    for chunk in chunks {
+        let (digits, rest) = chunk.split_at_checked(2)?;
+        decoded.push(u8::from_str_radix(digits, 16).ok()?);
+        decoded.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(decoded).ok()
+}

@@ -1,0 +1,305 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn parse(schema: &Value) -> Schema {
+    Schema::parse(schema.to_string().as_bytes())
+}
+
+fn of(kind: &str) -> Value {
+    json!({"type": kind})
+}
+
+/// Returns the schema of `s.object`. A name that ends in `?` is optional.
+fn object(fields: Value) -> Value {
+    let fields = fields.as_object().unwrap();
+    let properties: Value = fields
+        .iter()
+        .map(|(name, it)| (name.trim_end_matches('?'), it.clone()))
+        .collect();
+    let required: Vec<_> = fields.keys().filter(|name| !name.ends_with('?')).collect();
+    json!({"type": "object", "properties": properties, "required": required})
+}
+
+fn with(mut schema: Value, keyword: &str, value: impl Into<Value>) -> Value {
+    schema[keyword] = value.into();
+    schema
+}
+
+fn array(items: Value) -> Value {
+    with(of("array"), "items", items)
+}
+
+fn record(values: Value) -> Value {
+    with(of("object"), "additionalProperties", values)
+}
+
+fn variant(name: &str) -> Value {
+    with(object(json!({name: {}})), "additionalProperties", false)
+}
+
+fn outcome(result: Compatibility) -> String {
+    match result {
+        Compatibility::Compatible => "ok".into(),
+        Compatibility::Incompatible { field, reason } => format!("{field}: {reason}"),
+        Compatibility::Undecidable { field } => format!("{field}?"),
+    }
+}
+
+#[track_caller]
+fn widens(narrow: Value, wide: Value, back: &str) {
+    let (narrow, wide) = (parse(&narrow), parse(&wide));
+    assert_eq!(
+        [compare(&narrow, &wide), compare(&wide, &narrow)].map(outcome),
+        ["ok", back]
+    );
+}
+
+#[test]
+fn wider_scalars_are_incompatible_backwards() {
+    let integer = |format| with(of("integer"), "format", format);
+    widens(
+        json!({"enum": ["a"]}),
+        json!({"enum": ["a", "b"]}),
+        ": value is not allowed",
+    );
+    widens(
+        of("string"),
+        json!({"type": ["string", "null"]}),
+        ": null is not allowed",
+    );
+    widens(of("integer"), of("number"), ": type is not allowed");
+    widens(integer("uint32"), integer("int64"), ": number is out of range");
+    widens(
+        with(of("integer"), "exclusiveMinimum", 0),
+        with(of("integer"), "minimum", 0.5),
+        "ok",
+    );
+    widens(
+        with(of("string"), "maxLength", 3),
+        of("string"),
+        ": length is out of range",
+    );
+}
+
+#[test]
+fn incompatibility_names_the_field() {
+    widens(object(json!({})), object(json!({"a?": of("string")})), "ok");
+    widens(
+        object(json!({"a": {}})),
+        object(json!({})),
+        "/a: required field is missing",
+    );
+    let variants = |names: &[&str]| json!({"oneOf": names.iter().map(|it| variant(it)).collect::<Value>()});
+    widens(
+        variants(&["A", "B"]),
+        variants(&["A", "B", "C"]),
+        "/C: field is not allowed",
+    );
+    let check = |field: &str, wrap: fn(Value) -> Value| {
+        widens(
+            wrap(of("integer")),
+            wrap(of("number")),
+            &format!("{field}: type is not allowed"),
+        );
+    };
+    check("/*/*", |it| array(record(it)));
+    check(
+        "/1",
+        |it| json!({"type": "array", "prefixItems": [{}, it], "items": false}),
+    );
+    check("/*", |it| {
+        with(record(false.into()), "patternProperties", json!({"^\\d+$": it}))
+    });
+    check("/b", |it| object(json!({"a?": {"$ref": "#"}, "b": it})));
+    check("", |it| json!({"$ref": "#/$defs/a%20~1", "$defs": {"a /": it}}));
+    check("/a", |it| {
+        object(json!({"a": {"$id": "a", "$ref": "#/$defs/b", "$defs": {"b": it}}}))
+    });
+    check("/a", |it| {
+        let tagged = |tag| with(object(json!({"t": {"const": tag}})), "$ref", "#/$defs/a");
+        json!({"oneOf": [tagged(1), tagged(2)], "$defs": {"a": object(json!({"a": it}))}})
+    });
+}
+
+#[test]
+fn unsupported_keywords_are_undecidable() {
+    let pattern = with(of("string"), "pattern", "^a$");
+    widens(pattern.clone(), of("string"), "?");
+    widens(pattern.clone(), with(pattern.clone(), "title", "A"), "ok");
+    widens(with(pattern.clone(), "maxLength", 1), pattern, "?");
+    widens(of("string"), json!({}), "?");
+    let [one, other] =
+        ["null", "string"].map(|it| parse(&json!({"not": {"$ref": "#/$defs/a"}, "$defs": {"a": of(it)}})));
+    assert_eq!(outcome(compare(&one, &other)), "?");
+}
+
+#[test]
+fn removed_payload_field_is_reported() {
+    let [more, fewer] = [json!({"a?": {}}), json!({})].map(|it| parse(&array(object(it))));
+    assert_eq!(outcome(compare_payloads(&more, &fewer)), "/*/a: field would be ignored");
+    assert_eq!(outcome(compare_payloads(&fewer, &more)), "ok");
+    assert!(declares_more(&more, &fewer) && !declares_more(&fewer, &more));
+}
+
+#[test]
+fn only_definite_violations_are_reported() {
+    let tagged = |tag| object(json!({"t": {"const": tag}, "a/": of("null")}));
+    for (schema, document, pointer) in [
+        (json!({"maximum": 9007199254740992_u64}), "9007199254740993", Some("")),
+        (json!({"type": "integer", "const": 0}), "-0.0", None),
+        (json!({"maxLength": 1, "pattern": "a"}), r#""\ud83d\ude00""#, None),
+        (
+            json!({"anyOf": [tagged(1), tagged(2)]}),
+            r#"{"t":2,"a/":1}"#,
+            Some("/a~1"),
+        ),
+        (json!({}), "bytes", None),
+        (of("object"), "bytes", Some("")),
+    ] {
+        let violation = parse(&schema).violation(document.as_bytes());
+        assert_eq!(violation.map(|it| it.pointer).as_deref(), pointer, "{schema}");
+    }
+}
+
+#[test]
+fn exponential_and_cyclic_schemas_terminate() {
+    let recursive = array(json!({"$ref": "#"}));
+    let document = format!("{}1{}", "[".repeat(20), "]".repeat(20)).replace('1', &"1".repeat(4096));
+    for schema in [
+        json!({"$ref": "#"}),
+        json!({"allOf": vec![json!({"anyOf": [of("null"), of("string")]}); 64]}),
+        json!({"anyOf": vec![recursive; 8]}),
+    ] {
+        assert_eq!(parse(&schema).violation(document.as_bytes()), None);
+    }
+}
+
+fn write(schema: &Value, stored: &Value, written: &Value) -> Option<(Value, Vec<String>)> {
+    let (document, displaced) = preserve(
+        &parse(schema),
+        stored.to_string().as_bytes(),
+        written.to_string().as_bytes(),
+    )?;
+    Some((
+        serde_json::from_slice(&document).unwrap(),
+        displaced.into_iter().map(|it| it.pointer).collect(),
+    ))
+}
+
+#[test]
+fn undeclared_fields_survive_a_write() {
+    let state = |tag: &str| object(json!({tag: {}, "items": array(object(json!({"seat": {}})))}));
+    let schema = json!({"anyOf": [state("held"), state("sold")]});
+    let stored = json!({"held": 1, "items": [{"seat": 1, "note": 2}], "note": 3});
+    let sell = |items| write(&schema, &stored, &json!({"sold": 1, "items": items})).unwrap();
+    let sold = |items| json!({"sold": 1, "items": items, "note": 3});
+    assert_eq!(sell(json!([{"seat": 1}])), (sold(stored["items"].clone()), vec![]));
+    assert_eq!(
+        sell(json!([{"seat": 2}])),
+        (sold(json!([{"seat": 2}])), vec!["/items".into()])
+    );
+    assert!(sell(json!([{"seat": 2, "note": 2}])).1.is_empty());
+}
+
+#[test]
+fn removed_entries_stay_removed() {
+    let (empty, stored) = (object(json!({})), json!({"a": {"x": 1}}));
+    for schema in [
+        json!({}),
+        of("object"),
+        record(empty.clone()),
+        object(json!({"a?": empty})),
+    ] {
+        assert_eq!(write(&schema, &stored, &json!({})), None);
+    }
+    assert_eq!(
+        write(&record(empty), &stored, &json!({"a": {}})),
+        Some((stored, vec![]))
+    );
+}
+
+#[test]
+fn forbidden_and_oversized_fields_are_displaced() {
+    let half = "x".repeat(crate::limits::DOCUMENT_BYTES_MAX / 2);
+    for (schema, value) in [(variant("a"), ""), (object(json!({"a": {}})), &half)] {
+        let written = json!({"a": value});
+        assert!(write(&schema, &json!({"b": value}), &written) == Some((written, vec!["/b".into()])));
+    }
+}
+
+/// Generates a schema, with documents that a writer produces. They include every distinguishable kind of document.
+fn model() -> impl Strategy<Value = (Value, Vec<Value>)> {
+    let leaves = vec![
+        (of("null"), vec![Value::Null]),
+        (json!({"enum": [1]}), vec![json!(1)]),
+        (json!({"enum": [1, 2]}), vec![json!(1), json!(2)]),
+        (of("integer"), vec![json!(1), json!(2), json!(3)]),
+    ];
+    prop::sample::select(leaves).prop_recursive(2, 8, 2, |inner| {
+        (0..5, inner.clone(), inner).prop_map(|(form, (a, left), (b, right))| {
+            let singles = left.iter().map(|a| json!({"a": a}));
+            let pairs = left
+                .iter()
+                .flat_map(|a| right.iter().map(move |b| json!({"a": a, "b": b})));
+            match form {
+                0 => (object(json!({"a": a})), singles.collect()),
+                1 => (object(json!({"a": a, "b": b})), pairs.collect()),
+                2 => (object(json!({"a": a, "b?": b})), singles.chain(pairs).collect()),
+                3 => (array(a), vec![json!([]), json!(left)]),
+                _ => (json!({"anyOf": [a, b]}), [left, right].concat()),
+            }
+        })
+    })
+}
+
+proptest! {
+    #[test]
+    fn comparison_agrees_with_validation((schema, documents) in model(), readers in prop::collection::vec(model(), 8)) {
+        let writer = parse(&schema);
+        let reads = |reader: &Schema| documents.iter().all(|it| reader.violation(it.to_string().as_bytes()).is_none());
+        let copy = parse(&with(schema, "title", "Copy"));
+        prop_assert!(reads(&writer) && !declares_more(&writer, &copy));
+        prop_assert_eq!(compare_payloads(&writer, &copy), Compatibility::Compatible);
+        for reader in readers.iter().map(|(schema, _)| parse(schema)) {
+            let result = outcome(compare(&writer, &reader));
+            prop_assert!(result.ends_with('?') || (result == "ok") == reads(&reader), "{result}");
+        }
+    }
+
+    #[test]
+    fn preserved_documents_stay_readable((old, written) in model(), (new, stored) in model()) {
+        for (stored, written) in stored.iter().rev().zip(&written) {
+            if let Some((merged, _)) = write(&old, stored, written) {
+                prop_assert!(declares_more(&parse(&new), &parse(&old)));
+                prop_assert_eq!(parse(&old).violation(merged.to_string().as_bytes()), None);
+                prop_assert!(write(&old, stored, &merged).is_none_or(|(again, _)| again == merged));
+            }
+        }
+    }
+
+    #[test]
+    fn numbers_are_compared_exactly(bound in -300..300, value in -30..30, is_integer: bool) {
+        let kind = if is_integer { "integer" } else { "number" };
+        for (keyword, expected) in [("minimum", value * 10 >= bound), ("exclusiveMaximum", value * 10 < bound)] {
+            let schema = Schema::parse(format!(r#"{{"type":"{kind}","{keyword}":{bound}e-1}}"#).as_bytes());
+            prop_assert_eq!(schema.violation(format!("{value}.0").as_bytes()).is_none(), expected);
+        }
+    }
+
+    #[test]
+    fn malformed_input_does_not_panic((schema, documents) in model(), at: usize, noise in r#"[{}\[\]":,a1\\é]{0,3}"#) {
+        let [text, document] = [&schema, &documents[0]].map(|value| {
+            let mut text = value.to_string();
+            text.insert_str(at % text.len(), &noise);
+            text.into_bytes()
+        });
+        let (damaged, intact) = (Schema::parse(&text), parse(&schema));
+        for (one, other) in [(&damaged, &intact), (&intact, &damaged)] {
+            let _ = (compare(one, other), declares_more(one, other), one.violation(&document));
+            preserve(one, &document, documents[0].to_string().as_bytes());
+            prop_assert_eq!(preserve(one, &document, &document), None);
+        }
+    }
+}

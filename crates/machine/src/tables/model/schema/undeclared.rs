@@ -1,0 +1,300 @@
+//! Fields that a schema does not declare.
+//!
+//! A field is declared if any alternative of a union declares it. A map or a free-form value declares every name.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{ANY, Alternative, Budget, DOCUMENT_STEPS_MAX, Kind, NodeId, SCHEMA_STEPS_MAX, Schema, pointer_to};
+use crate::tables::model::remainders::equality::{DEPTH_MAX, Members, elements, is_equal, members};
+use crate::tables::model::remainders::patch::{self, Item};
+
+/// The number of displaced values above which the whole document is displaced instead.
+const ITEMS_MAX: usize = 16_384;
+/// The length of a displaced value's pointer above which the whole document is displaced instead.
+const POINTER_BYTES_MAX: usize = 1024;
+
+/// The nodes that can describe one place in a document. There are none for an undeclared field.
+type Nodes = BTreeSet<NodeId>;
+
+/// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
+pub(crate) fn declares_more(one: &Schema, other: &Schema) -> bool {
+    one.digest != other.digest && find_undeclared(one, other).unwrap_or(true)
+}
+
+fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
+    let mut walk = Walk::new(other, SCHEMA_STEPS_MAX);
+    let mut pending = vec![(one.root?, Nodes::from([other.root?]))];
+    let mut visited = BTreeSet::new();
+    while let Some((id, nodes)) = pending.pop() {
+        if walk.is_free_form(&nodes) || !visited.insert((id, nodes.clone())) {
+            continue;
+        }
+        walk.budget.spend(one.nodes[id].alternatives.len())?;
+        let (objects, arrays) = (
+            walk.alternatives(&nodes, Kind::Object)?,
+            walk.alternatives(&nodes, Kind::Array)?,
+        );
+        for object in one.nodes[id].of_kind(Kind::Object) {
+            for (name, field) in &object.fields {
+                let declared = walk.member(&objects, name)?;
+                if declared.is_empty() {
+                    return Some(true);
+                }
+                pending.push((*field, declared));
+            }
+            if object.is_map {
+                walk.budget.spend(objects.len())?;
+                let entries: Nodes = objects.iter().filter(|it| it.is_map).map(|it| it.rest).collect();
+                if entries.is_empty() && !objects.is_empty() {
+                    return Some(true);
+                }
+                pending.push((object.rest, entries));
+                for name in objects.iter().flat_map(|it| it.fields.keys()) {
+                    pending.push((object.member(name), walk.member(&objects, name)?));
+                }
+            }
+        }
+        for array in one.nodes[id].of_kind(Kind::Array) {
+            for position in 0..=arrays
+                .iter()
+                .map(|it| it.prefix.len())
+                .fold(array.prefix.len(), usize::max)
+            {
+                pending.push((array.element(position), walk.element(&arrays, position)?));
+            }
+        }
+    }
+    Some(false)
+}
+
+/// Returns `written` with the fields of `stored` that `writer` does not declare, and the displaced values. Returns
+/// `None` if there is nothing to add or displace.
+///
+/// A field is displaced if `writer` would reject it, or if the document would be too large. A changed array is displaced
+/// if it loses undeclared fields. A value that is too complex to examine is also displaced, so that nothing is lost.
+pub(crate) fn preserve(writer: &Schema, stored: &[u8], written: &[u8]) -> Option<(Bytes, Vec<Item>)> {
+    let mut walk = Walk::new(writer, DOCUMENT_STEPS_MAX);
+    let merged = walk.merge(
+        &Nodes::from([writer.root?]),
+        "",
+        stored.trim_ascii(),
+        written.trim_ascii(),
+        0,
+    );
+    let Walk {
+        kept, mut displaced, ..
+    } = walk;
+    if merged.is_some() && kept.is_empty() && displaced.is_empty() {
+        return None;
+    }
+    let mut document = patch::restore(Some(Bytes::copy_from_slice(written)), &kept, &mut displaced)?;
+    if document != written && writer.violation(&document).is_some() && writer.violation(written).is_none() {
+        document = Bytes::copy_from_slice(written);
+        displaced.extend(kept);
+    }
+    if merged.is_none()
+        || displaced.len() > ITEMS_MAX
+        || displaced.iter().any(|it| it.pointer.len() > POINTER_BYTES_MAX)
+    {
+        displaced = vec![item("", stored)];
+    }
+    Some((document, displaced))
+}
+
+fn item(pointer: &str, value: &[u8]) -> Item {
+    Item {
+        pointer: pointer.to_owned(),
+        value: Some(Bytes::copy_from_slice(value)),
+    }
+}
+
+/// The number of occurrences of each undeclared field, by name and value.
+type Counts<'d> = BTreeMap<(Cow<'d, str>, &'d [u8]), usize>;
+
+/// A traversal of a schema. The methods return `None` if a limit is exceeded.
+struct Walk<'s> {
+    schema: &'s Schema,
+    budget: Budget,
+    kept: Vec<Item>,
+    displaced: Vec<Item>,
+}
+
+impl<'s> Walk<'s> {
+    fn new(schema: &'s Schema, steps: usize) -> Walk<'s> {
+        Walk {
+            schema,
+            budget: Budget(steps),
+            kept: Vec::new(),
+            displaced: Vec::new(),
+        }
+    }
+
+    fn is_free_form(&self, nodes: &Nodes) -> bool {
+        nodes.iter().any(|id| self.schema.nodes[*id].is_free_form)
+    }
+
+    fn alternatives(&mut self, nodes: &Nodes, kind: Kind) -> Option<Vec<&'s Alternative>> {
+        let schema = self.schema;
+        let nodes = nodes.iter().map(|id| &schema.nodes[*id]);
+        self.budget
+            .spend(nodes.clone().map(|node| 1 + node.alternatives.len()).sum())?;
+        Some(nodes.flat_map(|node| node.of_kind(kind)).collect())
+    }
+
+    /// Returns the alternatives that describe the children of a value. There are none if it is scalar or free-form.
+    fn containers(&mut self, nodes: &Nodes, value: &[u8]) -> Option<Vec<&'s Alternative>> {
+        self.budget.scan(value)?;
+        match Kind::of(value) {
+            Some(kind @ (Kind::Object | Kind::Array)) if !self.is_free_form(nodes) => self.alternatives(nodes, kind),
+            _ => Some(Vec::new()),
+        }
+    }
+
+    fn member(&mut self, objects: &[&Alternative], name: &str) -> Option<Nodes> {
+        self.budget.spend(objects.len()).and(self.budget.scan(name))?;
+        let declared = |object: &&Alternative| {
+            object
+                .fields
+                .get(name)
+                .copied()
+                .or(object.is_map.then_some(object.rest))
+        };
+        Some(objects.iter().filter_map(declared).collect())
+    }
+
+    fn element(&mut self, arrays: &[&Alternative], position: usize) -> Option<Nodes> {
+        self.budget.spend(1 + arrays.len())?;
+        Some(arrays.iter().map(|array| array.element(position)).collect())
+    }
+
+    fn merge(&mut self, nodes: &Nodes, pointer: &str, stored: &[u8], written: &[u8], depth: usize) -> Option<()> {
+        let containers = self.containers(nodes, written)?;
+        if containers.is_empty() || stored == written || stored.first() != written.first() {
+            return Some(());
+        }
+        self.budget.scan(stored)?;
+        if depth == DEPTH_MAX {
+            self.displaced.push(item(pointer, stored));
+        } else if stored.starts_with(b"[") {
+            if self.merge_arrays(nodes, pointer, stored, written, depth).is_none() {
+                self.displaced.push(item(pointer, stored));
+            }
+        } else if let Some((stored, written)) = members(stored).zip(members(written)) {
+            let mut is_open = None;
+            for (name, value) in &stored {
+                let new = written.get(name);
+                if new == Some(value) {
+                    continue;
+                }
+                let declared = self.member(&containers, name)?;
+                let pointer = format!("{pointer}{}", pointer_to(name));
+                self.budget.scan(&pointer)?;
+                match new {
+                    Some(new) => self.merge(&declared, &pointer, value, new, depth + 1)?,
+                    None if !declared.is_empty() => {}
+                    None if *is_open.get_or_insert_with(|| self.is_open(&containers, &written, depth)) => {
+                        self.kept.push(item(&pointer, value))
+                    }
+                    None => self.displaced.push(item(&pointer, value)),
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Returns whether the writer can still read an object if it has an undeclared field.
+    fn is_open(&mut self, objects: &[&Alternative], written: &Members<'_>, depth: usize) -> bool {
+        let is_open = |object: &&Alternative| {
+            object.rest == ANY
+                && object
+                    .undecidable
+                    .iter()
+                    .all(|(keyword, _)| keyword != "unevaluatedProperties")
+        };
+        let keywords = objects.iter().map(|object| object.undecidable.len()).sum();
+        let mut open = objects.iter().copied().filter(is_open);
+        self.budget.spend(keywords).is_some()
+            && (objects.iter().all(is_open)
+                || open.any(|it| self.schema.check_object(it, written, depth, &mut self.budget).is_none()))
+    }
+
+    fn merge_arrays(
+        &mut self,
+        nodes: &Nodes,
+        pointer: &str,
+        stored: &[u8],
+        written: &[u8],
+        depth: usize,
+    ) -> Option<()> {
+        let (mut before, mut after) = (Counts::new(), Counts::new());
+        self.count(nodes, stored, depth, &mut before)?;
+        if before.is_empty() || is_equal(Some(stored), Some(written)) {
+            return Some(());
+        }
+        if self.can_keep(nodes, stored, written, depth)? {
+            self.kept.push(item(pointer, stored));
+            return Some(());
+        }
+        self.count(nodes, written, depth, &mut after)?;
+        if before.iter().any(|(field, count)| after.get(field) < Some(count)) {
+            self.displaced.push(item(pointer, stored));
+        }
+        Some(())
+    }
+
+    fn count<'d>(&mut self, nodes: &Nodes, value: &'d [u8], depth: usize, counts: &mut Counts<'d>) -> Option<()> {
+        let containers = self.containers(nodes, value).filter(|_| depth <= DEPTH_MAX)?;
+        if containers.is_empty() {
+            return Some(());
+        }
+        if let Some(members) = members(value) {
+            for (name, value) in members {
+                let declared = self.member(&containers, &name)?;
+                if declared.is_empty() {
+                    *counts.entry((name, value)).or_default() += 1;
+                }
+                self.count(&declared, value, depth + 1, counts)?;
+            }
+        } else {
+            for (position, value) in elements(value).into_iter().flatten().enumerate() {
+                let declared = self.element(&containers, position)?;
+                self.count(&declared, value, depth + 1, counts)?;
+            }
+        }
+        Some(())
+    }
+
+    /// Returns whether `stored` equals `written`, except for additional undeclared fields that the writer accepts.
+    fn can_keep(&mut self, nodes: &Nodes, stored: &[u8], written: &[u8], depth: usize) -> Option<bool> {
+        let containers = self.containers(nodes, stored).filter(|_| depth <= DEPTH_MAX)?;
+        if containers.is_empty() || stored == written {
+            return Some(is_equal(Some(stored), Some(written)));
+        }
+        self.budget.scan(written)?;
+        if let Some((stored, written)) = members(stored).zip(members(written)) {
+            for (name, value) in &stored {
+                let declared = self.member(&containers, name)?;
+                match written.get(name) {
+                    Some(new) if self.can_keep(&declared, value, new, depth + 1)? => {}
+                    None if declared.is_empty() => {}
+                    _ => return Some(false),
+                }
+            }
+            let is_subset = written.keys().all(|name| stored.contains_key(name));
+            return Some(is_subset && (stored.len() == written.len() || self.is_open(&containers, &written, depth)));
+        }
+        let Some((stored, written)) = elements(stored).zip(elements(written)) else {
+            return Some(false);
+        };
+        for (position, (value, new)) in stored.iter().zip(&written).enumerate() {
+            let declared = self.element(&containers, position)?;
+            if !self.can_keep(&declared, value, new, depth + 1)? {
+                return Some(false);
+            }
+        }
+        Some(stored.len() == written.len())
+    }
+}
