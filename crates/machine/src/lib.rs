@@ -134,7 +134,7 @@ pub use tables::model::indexes::bounds::{covers, row_key};
 pub use tables::model::indexes::field_value::FieldValue;
 pub use tables::model::indexes::{DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex};
 pub use tables::model::moves::{
-    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove,
+    Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, RunningMoves, StoredMove, TableMove,
 };
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
 pub use tables::moves::{next_move, planned as planned_moves};

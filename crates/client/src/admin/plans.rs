@@ -35,11 +35,16 @@ impl Admin {
     pub async fn manifest(&self, version: &VersionInfo) -> Result<AppManifest, Error> {
         let manifest = version.planned();
         let mut declared = self.internal_commands(&manifest.application).await?;
-        Ok(AppManifest::from(ExtendedManifest {
+        let mut manifest = AppManifest::from(ExtendedManifest {
             internal_commands: declared.versions.remove(&manifest.version).unwrap_or_default(),
             endpoints: declared.endpoints.remove(&manifest.version).unwrap_or_default(),
             manifest,
-        }))
+        });
+        let mut chains = declared.chains.remove(&manifest.version).unwrap_or_default();
+        for table in &mut manifest.tables {
+            table.chain = chains.remove(&table.name).unwrap_or_default();
+        }
+        Ok(manifest)
     }
 
     /// Returns the internal commands of each version of an application.

@@ -14,7 +14,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// List an application's internal commands
 ///
 /// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
-/// Manifests in responses omit the fields `internal` and `endpoints`, because clients of 0.2.0 would reject them.
+/// Manifests in responses omit the fields `internal`, `endpoints` and `chain`, because released clients would reject
+/// them. This response includes all three.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -28,6 +29,10 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
     for (version, contract) in catalog.contracts.get(&application).into_iter().flatten() {
         if !contract.internal.is_empty() {
             response.versions.insert(version.0, contract.internal.clone());
+        }
+        for (table, chain) in &contract.chains {
+            let tables = response.chains.entry(version.0).or_default();
+            tables.insert(table.clone(), chain.iter().map(|shape| shape.0).collect());
         }
         if !contract.endpoints.is_empty() {
             response.endpoints.insert(version.0, contract.endpoints.clone());

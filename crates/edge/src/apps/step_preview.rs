@@ -89,6 +89,9 @@ pub(crate) async fn finalize(
     let request = api.buffer_json(request, "a dry run").await?;
     let (_, catalog) = api.fresh_catalog().await?;
     let upgrade = switched_upgrade(&api, &catalog, id, &principal)?;
+    if let Some(reason) = catalog.finalize_obstacle(id) {
+        return Err(codes::from_rejection("step_refused", &reason));
+    }
     let requested: FinalizePreviewRequest = request.parse_optional_json("{\"cursor\", \"limit\"} or an empty body")?;
     let position = Position::parse(requested.cursor.as_deref())?;
     let limit = requested.limit.unwrap_or(PAGE_ROWS_MAX).min(PAGE_ROWS_MAX);

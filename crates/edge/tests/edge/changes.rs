@@ -208,6 +208,7 @@ async fn plan_options_map_to_safeguards() {
         verify_data: false,
         contract: None,
         thorough: true,
+        replace: false,
     };
     let cases = [
         (
@@ -262,6 +263,7 @@ async fn change_record_shows_safeguards_and_revert() {
             verify_data: false,
             contract: None,
             thorough: false,
+            replace: false,
         },
         deadline: Some(TimeMs(1005)),
         reverted: Some(AutomaticRevert {

@@ -8,7 +8,7 @@ use super::{gc, preconditions};
 use crate::tables::indexes;
 use crate::{
     ApplicationVersion, Catalog, Code, Contract, Decision, Index, Machine, Manifest, Module, PlanApplication,
-    Safeguards, Shape, Stage, TimeMs, refused,
+    Safeguards, Shape, TimeMs, refused,
 };
 
 /// Activates a version without a change, to simulate what would have happened. Ends any running change of the
@@ -21,10 +21,11 @@ pub(crate) fn force(
     code: Code,
 ) -> Result<Vec<Decision>, Decision> {
     let (name, to) = (manifest.application.clone(), manifest.version);
-    match catalog.running_change(&name).map(|(id, change, _)| (id, change.stage)) {
-        Some((id, Stage::Preparing | Stage::Ready)) => drop(abort(catalog, TimeMs(0), id)?),
-        Some((id, Stage::Switched)) => drop(finalize(catalog, TimeMs(0), id)?),
-        Some((_, Stage::Finalized | Stage::Aborted | Stage::Reverted)) | None => {}
+    if let Some((id, ..)) = catalog.upcoming_change(&name) {
+        abort(catalog, TimeMs(0), id)?;
+    }
+    if let Some((id, ..)) = catalog.running_change(&name) {
+        finalize(catalog, TimeMs(0), id)?;
     }
     if let Code::Wasm { module, .. } = &code {
         // The module was never uploaded through this log. The caller supplies its bytes.

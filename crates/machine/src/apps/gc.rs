@@ -23,12 +23,14 @@ impl Catalog {
             return BTreeSet::new();
         };
         let running = self.running_change(name).map(|(_, _, upgrade)| upgrade);
+        let upcoming = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade);
         let of_change = running
             .into_iter()
+            .chain(upcoming)
             .flat_map(|upgrade| upgrade.from.into_iter().chain([upgrade.to]));
         let mut callable: BTreeSet<Version> = application.active.into_iter().chain(of_change).collect();
         let version = |number: &Version| application.versions.get(number);
-        let candidate = running.and_then(|upgrade| version(&upgrade.to));
+        let candidate = upcoming.or(running).and_then(|upgrade| version(&upgrade.to));
         let readers: Vec<&ApplicationVersion> = callable.iter().filter_map(version).collect();
         for reader in &readers {
             for table in &reader.manifest.tables {
@@ -96,7 +98,7 @@ impl Catalog {
         let is_transform = |name: &str| name == TRANSFORM;
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
         first.into_iter().chain(others).flat_map(move |(name, application)| {
-            let remaining = self.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+            let remaining = self.upcoming_change(name).map(|(_, _, upgrade)| upgrade.to);
             let is_needed = move |number: Version| remaining == Some(number) || !self.is_retired(name, number);
             let versions = application.versions.iter();
             let needed = versions.filter(move |(number, _)| is_needed(**number));

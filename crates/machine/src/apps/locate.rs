@@ -43,9 +43,10 @@ pub fn locate_failure(
             let (table, _) = unconverted_shape(catalog, plan, safeguards)?;
             Some(format!("{}/shape", manifest.table_pointer(&table.name)))
         }
+        "moves" if safeguards.replace => Some(super::replacement::check_layout(catalog, plan, safeguards).err()?.0),
         "moves" => {
             let declared = safeguards.moves();
-            let (invalid, _) = moves::check_due(catalog, plan, declared).err()?;
+            let (invalid, _) = moves::check_due(catalog, plan, safeguards).err()?;
             TableMove::pointers(declared).nth(declared.iter().position(|one| one == invalid)?)
         }
         _ => None,
@@ -64,6 +65,7 @@ fn locate_in_contract(catalog: &Catalog, manifest: &Manifest, contract: &Contrac
     match contract.needs().filter(|feature| !catalog.has(*feature)) {
         Some(Feature::Indexes) => indexes.next(),
         Some(Feature::Moves) => Some("/moves".to_owned()),
+        Some(Feature::ChainedConversions) => Some(manifest.table_pointer(contract.chains.keys().next()?) + "/chain"),
         Some(Feature::Calls) => Some("/endpoints".to_owned()),
         Some(Feature::InternalCommands) => Some(manifest.command_pointer(contract.internal.first()?) + "/internal"),
         Some(_) => Some("/config".to_owned()),

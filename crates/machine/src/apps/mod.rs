@@ -15,6 +15,7 @@ mod preconditions;
 mod preview;
 pub(crate) mod rehearsal;
 pub(crate) mod removal;
+mod replacement;
 pub(crate) mod report;
 mod retained_tables;
 mod steps;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands};
+use super::replacement;
 use crate::manifest::TableSpec;
 use crate::tables::moves;
 use crate::{
@@ -135,6 +136,11 @@ pub(super) fn check_safeguards(
     plan: &PlanApplication,
     safeguards: &Safeguards,
 ) -> Result<(), Decision> {
+    if safeguards.replace && (plan.finalize || safeguards.may_revert()) {
+        let reason = "a replacement leaves the open change and its safeguards in place: remove the options for \
+                      finalizing and for automatic reverts";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
     if plan.finalize && safeguards.may_revert() {
         let reason =
             "a change that is finalized at the switch cannot be reverted automatically: remove one of the two options";
@@ -209,9 +215,20 @@ fn check_manifest(_: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result
     checked.map_err(|error| refused("manifest_invalid", error.to_string()))
 }
 
-fn check_running(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+fn check_running(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let name = &plan.manifest.application;
+    if safeguards.replace {
+        return replacement::check_open(catalog, name);
+    }
     match catalog.running_change(name) {
+        Some((id, change, upgrade)) if change.stage == Stage::Switched && catalog.has(Feature::Replacements) => {
+            let reason = format!(
+                "change {id} of {name} to version {} is switched: finalize or revert it first, or replace its version \
+                 (--replace)",
+                upgrade.to
+            );
+            Err(refused("change_running", reason))
+        }
         Some((id, change, upgrade)) => Err(change_running(id, change, upgrade)),
         None => Ok(()),
     }
@@ -344,6 +361,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         let what = match feature {
             Feature::Indexes => "the manifest declares indexes",
             Feature::Moves => "the manifest declares table moves",
+            Feature::ChainedConversions => "the manifest declares a chain of conversions",
             Feature::Calls => "the manifest declares endpoints",
             Feature::InternalCommands => "the manifest declares internal commands",
             _ => "the manifest declares a configuration",
@@ -471,7 +489,10 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
 /// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
 /// to move rows.
 fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
-    moves::check_due(catalog, plan, safeguards.moves()).map_err(|(_, refusal)| refusal)
+    if safeguards.replace {
+        return replacement::check_layout(catalog, plan, safeguards).map_err(|(_, refusal)| refusal);
+    }
+    moves::check_due(catalog, plan, safeguards).map_err(|(_, refusal)| refusal)
 }
 
 /// Checks that the new version can read every shape in which rows of its existing tables may be stored.
@@ -496,7 +517,7 @@ pub(super) fn unconverted_shape<'p>(
 ) -> Option<(&'p TableSpec, Shape)> {
     let manifest = &plan.manifest;
     let application = catalog.applications.get(&manifest.application)?;
-    let moved = moves::planned(catalog, plan, safeguards.moves());
+    let moved = moves::performed(catalog, plan, safeguards);
     for table in &manifest.tables {
         let is_retained = catalog.retained_table(&manifest.application, &table.name).is_some();
         if !is_retained && !application.tables.contains_key(&table.name) {
@@ -517,10 +538,14 @@ pub(super) fn unconverted_shape<'p>(
         // active version's shape first.
         let active = active_manifest(catalog, plan).and_then(|active| active.table(&table.name));
         let active = active.filter(|_| catalog.has(Feature::ConversionRoutes));
+        let (before, after) = (
+            catalog.active_contract(&manifest.application),
+            safeguards.contract.as_deref(),
+        );
         if let Some(shape) = written
             .into_iter()
-            .filter(|shape| active.is_none_or(|active| active.shape == *shape || active.converts.contains(shape)))
-            .find(|shape| *shape != table.shape && !table.converts.contains(shape))
+            .filter(|shape| active.is_none_or(|active| active.shape == *shape || active.converts_from(before, *shape)))
+            .find(|shape| *shape != table.shape && !table.converts_from(after, *shape))
         {
             return Some((table, shape));
         }

@@ -86,6 +86,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         warn(before, plan, safeguards, &mut checks);
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
+        report_skipped_moves(catalog, before, plan, safeguards, &mut checks);
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
         report_unknown_differences(before, plan, safeguards, &mut checks);
@@ -95,7 +96,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
     }
-    let moved = moves::planned(catalog, plan, safeguards.moves()).into_iter();
+    let moved = moves::performed(catalog, plan, safeguards).into_iter();
     let moves = moved.map(|one| (one.from.clone(), one.to.clone())).collect();
     Preview {
         moves,
@@ -194,7 +195,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
     if plan.finalize {
         let what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
         checks.push(warning("way_back", what));
-    } else if !safeguards.revert_on_trap {
+    } else if !safeguards.revert_on_trap && !safeguards.replace {
         let what = format!(
             "if only version {new} traps on a command, the command fails and the change is not reverted automatically"
         );
@@ -216,7 +217,7 @@ fn describe_revert_losses(
     let tables = plan.manifest.tables.iter();
     let reshaped = tables.filter(|table| before.table(&table.name).is_some_and(|it| it.shape != table.shape));
     let mut affected: BTreeSet<&str> = reshaped.map(|table| table.name.as_str()).collect();
-    let moved = moves::planned(catalog, plan, safeguards.moves());
+    let moved = moves::performed(catalog, plan, safeguards);
     affected.extend(moved.iter().map(|one| one.from.as_str()));
     if affected.is_empty() {
         return None;
@@ -246,6 +247,32 @@ fn report_reverted_values(catalog: &Catalog, name: &str, checks: &mut Vec<Check>
              changed since"
         );
         checks.push(verdict("remainders", &what, Ok(())));
+    }
+}
+
+/// Adds a warning for each move whose source table only a skipped version has.
+fn report_skipped_moves(
+    catalog: &Catalog,
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
+    let is_refused = checks
+        .iter()
+        .any(|it| it.name == "moves" && it.verdict == Verdict::Refused);
+    if !catalog.has(Feature::AppliedSteps) || safeguards.replace || is_refused {
+        return;
+    }
+    let moved = moves::performed(catalog, plan, safeguards);
+    let unapplied = moves::unapplied(catalog, before, &plan.manifest, safeguards.moves());
+    for one in unapplied.filter(|one| moved.iter().all(|it| it.to != one.to)) {
+        let (from, to, old) = (&one.from, &one.to, before.version);
+        let what = format!(
+            "no rows move to table {to}, because version {old} has no table {from}. If a skipped version moves rows \
+             to table {from}, upgrade to that version first"
+        );
+        checks.push(warning("tables", what));
     }
 }
 
@@ -430,6 +457,13 @@ fn steps(
 }
 
 fn describe_revert(catalog: &Catalog, before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> String {
+    if let Some((open, _, upgrade)) = catalog
+        .running_change(&before.application)
+        .filter(|_| safeguards.replace)
+    {
+        let old = upgrade.from.unwrap_or_default();
+        return format!("revert change {open}, which stays open with its safeguards: version {old} is active again");
+    }
     let writes = match describe_revert_losses(catalog, before, plan, safeguards) {
         Some(losses) => format!("but {losses}. To retain them, first raise the level (seachange level raise)"),
         None => "and retains every acknowledged write".to_owned(),
@@ -485,7 +519,7 @@ fn describe_preparation(catalog: &Catalog, to: Version) -> String {
 
 /// Describes the table moves before and after the switch.
 fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
-    let moved = moves::planned(catalog, plan, safeguards.moves());
+    let moved = moves::performed(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
     let then = if plan.finalize {
         "the source rows are deleted after the switch"

@@ -146,6 +146,7 @@ impl Machine {
         catalog.retained_tables.remove(name);
         catalog.indexes.remove(name);
         catalog.moves.remove(name);
+        catalog.recorded_moves.remove(name);
         catalog.feeds.remove(name);
         // Include the purge in the digest that the nodes compare.
         self.position.digest.chain(&name.to_owned().to_bytes());
@@ -167,7 +168,8 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
     let application = catalog.applications.get(name);
     let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.was_ever_active(*version));
     let remaining = catalog
-        .running_change(name)
+        .upcoming_change(name)
+        .or_else(|| catalog.running_change(name))
         .filter(|_| !programs.iter().any(has_answered));
     let purge = format!("seachange app purge {name} --permanent");
     let remedy = match (remaining, catalog.removed.get(name)) {

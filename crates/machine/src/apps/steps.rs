@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::model::rehearsal;
 use super::plan::forget_contract;
-use super::{conversion, gc, report};
+use super::{conversion, gc, replacement, report};
 use crate::change::lifecycle;
 use crate::tables::indexes;
-use crate::tables::moves::partial;
+use crate::tables::moves::{applied, partial};
 use crate::tables::remainders::stores;
 use crate::{
     AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
@@ -52,6 +52,14 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     };
     let upgrade = catalog.upgrade(id).ok_or_else(missing)?.clone();
     let (name, from, to) = (&upgrade.application, &upgrade.from, &upgrade.to);
+    if let Some(open) = catalog
+        .applications
+        .get(name)
+        .and_then(|it| it.reversible)
+        .filter(|_| catalog.is_replacement(id))
+    {
+        return replacement::switch(catalog, (index, time), id, open).ok_or_else(missing);
+    }
     let table_next = catalog.table_next;
     let tables_before = activate(catalog, name, index, *to).ok_or_else(missing)?;
     // An installation has no previous version to revert to.
@@ -73,6 +81,9 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     }
     lifecycle::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
+    if ends_here {
+        applied::record_final(catalog, name, *to);
+    }
     indexes::settle(catalog, name, time, table_next);
     if ends_here {
         stores::close_shapes(catalog, &upgrade_of(catalog, id)?);
@@ -158,12 +169,16 @@ fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
 }
 
 pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    if let Some(reason) = catalog.finalize_obstacle(id) {
+        return Err(refused("step_refused", reason));
+    }
     lifecycle::end(catalog, id, Stage::Finalized);
     let upgrade = upgrade_of(catalog, id)?;
     let name = &upgrade.application;
     if let Some(application) = catalog.applications.get_mut(name) {
         application.reversible = None;
     }
+    applied::record_final(catalog, name, upgrade.to);
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
     stores::close_shapes(catalog, &upgrade);
     conversion::begin(catalog, time, name, upgrade.from);
@@ -171,6 +186,7 @@ pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Res
 }
 
 fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    replacement::abandon(catalog, (index, time), id)?;
     if let Some(problem) = partial::describe(catalog, id) {
         let text = format!("warning: the revert restores partial documents: {problem}");
         catalog.record_event(id, (index, time), ChangeEventKind::Text { text });
@@ -195,6 +211,7 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         // At level 1, this is the only record of the tables that only the reverted version declared.
         upgrade.tables_before.extend(gone);
     }
+    applied::record_revert(catalog, &name);
     conversion::restart_after_revert(catalog, time, &name, reverted);
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
     Ok(ChangeEventKind::Reverted {

@@ -48,6 +48,15 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
         (Step::Abort, Stage::Switched) if members::has_not_started(catalog, &change.subject) => {
             members::perform_step(catalog, index, request.change, request.step)
         }
+        (Step::Revert | Step::Finalize | Step::Confirm, Stage::Finalized) if catalog.is_replacement(request.change) => {
+            let reason = format!(
+                "cannot {} change {}, which only replaced the version of another change: specify that change, which \
+                 `seachange change list` shows",
+                request.step.name(),
+                request.change
+            );
+            Err(refused("step_refused", reason))
+        }
         (Step::Approve, Stage::Switched) => {
             let refusal = step_refused(request, change);
             moves::partial::approve(catalog, request.change).ok_or(refusal)

@@ -232,6 +232,7 @@ fields!(Catalog {
     origins: [Migrations],
     lineage: [Migrations],
     remainders: [Remainders],
+    recorded_moves: [Changes],
 });
 
 fields!(ClusterCatalog {

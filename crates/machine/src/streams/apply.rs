@@ -3,8 +3,8 @@
 use super::model::{Commit, Refusal, unknown_consumer};
 use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, CommitConsumer, Decision, Feature, Index, Offset, PinConsumer, RemoveConsumer, Stage, Stop, TrimStreams,
-    refused,
+    Catalog, Change, ChangeId, CommitConsumer, Decision, Feature, Index, Offset, PinConsumer, RemoveConsumer, Stage,
+    Stop, TrimStreams, Upgrade, refused,
 };
 
 impl Machine {
@@ -130,10 +130,21 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
         return Err(("event_version_unserved", reason));
     }
     let name = stream.split('.').next().unwrap_or_default();
-    let Some((id, change, upgrade)) = catalog.running_change(name) else {
-        return Ok(());
-    };
-    // Also check the upcoming version, or the one that a revert would restore.
+    let mut changes = catalog
+        .running_change(name)
+        .into_iter()
+        .chain(catalog.upcoming_change(name));
+    changes.try_for_each(|change| check_pin_during(catalog, change, stream, version))
+}
+
+/// Checks a pin against a change's upcoming version, or against the version that a revert would restore.
+fn check_pin_during(
+    catalog: &Catalog,
+    (id, change, upgrade): (ChangeId, &Change, &Upgrade),
+    stream: &str,
+    version: u16,
+) -> Result<(), (&'static str, String)> {
+    let name = &upgrade.application;
     let others = match change.stage {
         Stage::Switched => upgrade.from,
         Stage::Preparing | Stage::Ready => Some(upgrade.to),

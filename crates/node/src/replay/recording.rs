@@ -10,9 +10,9 @@ use host::Registry;
 use machine::log::codec::{Codec, Error as CodecError};
 use machine::remainders::{self, Purpose};
 use machine::{
-    Application, Body, Caller, Catalog, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome, Output, Read,
-    ReadError, ReadValue, Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId, TimeMs, Version,
-    record,
+    Application, Body, Caller, Catalog, Contract, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome,
+    Output, Read, ReadError, ReadValue, Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId,
+    TimeMs, Version, record,
 };
 use store::format::{self, Format, RECORDING};
 use store::state::{Backend, MemoryBackend, State, Write};
@@ -280,11 +280,12 @@ impl Recording {
 
     /// Verifies that the version can read every shape in the initial rows. Unreadable final rows, which a later version
     /// may have written, are reported as differences instead.
-    fn check_shapes(&self, manifest: &Manifest) -> Result<(), String> {
+    fn check_shapes(&self, manifest: &Manifest, contract: &Contract) -> Result<(), String> {
         for table in &manifest.tables {
             let id = self.tables.get(&table.name);
             let mut rows = self.rows.iter().filter(|row| Some(&row.table) == id);
-            let unread = |row: &RecordedRow| row.shape != table.shape && !table.converts.contains(&row.shape);
+            let unread =
+                |row: &RecordedRow| row.shape != table.shape && !table.converts_from(Some(contract), row.shape);
             if let Some(row) = rows.find(|row| unread(row)) {
                 return Err(format!(
                     "table {} contains rows of shape {}, which version {} neither writes nor converts",
@@ -457,7 +458,7 @@ impl<'a> Trial<'a> {
                 manifest.application, recording.application
             )));
         }
-        recording.check_shapes(manifest).map_err(refused)?;
+        recording.check_shapes(manifest, &candidate.contract).map_err(refused)?;
         let application = Application {
             active: None,
             versions: BTreeMap::new(),

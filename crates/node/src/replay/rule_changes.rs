@@ -46,7 +46,8 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
         let versions = [before, after].map(|catalog| in_force(catalog, &upgrade.application));
         for (at, event) in new_events.iter().enumerate() {
             // An entry can add several events to a change's history. The version switch is attributed to the last one.
-            let last = at + 1 == new_events.len();
+            // A replacement's switch is attributed to the open change.
+            let last = at + 1 == new_events.len() && !after.is_replacement(id);
             rules.push(RuleChange {
                 index,
                 time,

@@ -397,6 +397,7 @@ fn replay_reports_automatic_revert() {
                 verify_data: false,
                 contract: None,
                 thorough: false,
+                replace: false,
             },
         });
         let change = match world.propose(&[&a], guarded).await {

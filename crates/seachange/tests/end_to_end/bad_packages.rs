@@ -240,6 +240,7 @@ async fn manifest_error_names_its_line() {
         (6, "[[tables]]; name = 'a' #"),
         (6, "[[queries]]; name = 'Total' #"),
         (6, "[[tables]]; name = 'c'; converts = [1] #"),
+        (6, "[[tables]]; name = 'c'; chain = [1] #"),
         (
             6,
             "[[tables.indexes]]; name = 'i'; fields = ['x']; [[tables.indexes]] #; name = 'j'; fields = []",

@@ -171,6 +171,7 @@ impl From<TableSpec> for TableDeclaration {
             name: table.name,
             shape: table.shape,
             converts: table.converts,
+            chain: Vec::new(),
             indexes: table.indexes,
         }
     }

@@ -63,6 +63,7 @@ impl From<PlanRequest> for ChangePlan {
             allow_breaking: plan.allow_breaking,
             rehearse: plan.rehearse,
             verify_data: plan.verify_data,
+            replace: false,
         }
     }
 }
@@ -129,7 +130,13 @@ impl TryFrom<ChangePlan> for ExtendedPlanRequest {
             allow_breaking,
             rehearse,
             verify_data,
+            replace,
         } = plan;
+        if replace {
+            return Err(ManifestError(
+                "`replace` was added after release 0.3.0; use `ChangePlan`".to_owned(),
+            ));
+        }
         let extended = ExtendedManifest::try_from(manifest)?;
         let plan = PlanRequest {
             manifest: extended.manifest,

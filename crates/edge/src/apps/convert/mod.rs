@@ -61,6 +61,7 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
         moves: moves::read(manifest)?,
         internal: manifest.internal_commands(),
         endpoints: manifest.endpoints.clone(),
+        chains: manifest.tables.iter().filter_map(chain_of).collect(),
         config: if manifest.config.is_empty() {
             String::new()
         } else {
@@ -104,6 +105,10 @@ fn schemas_of(command: &wire::CommandDeclaration) -> impl Iterator<Item = Comman
         schema: spec.schema.to_string(),
         constraints: Digest::of(schema::constraints(&spec.schema).as_bytes()),
     })
+}
+
+fn chain_of(table: &wire::TableDeclaration) -> Option<(String, Vec<Shape>)> {
+    (!table.chain.is_empty()).then(|| (table.name.clone(), table.chain.iter().copied().map(Shape).collect()))
 }
 
 fn indexes_of(table: &wire::TableDeclaration) -> impl Iterator<Item = TableIndex> {

@@ -14,7 +14,7 @@ use crate::tables::overlapping_moves;
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
-     \"allow_breaking\", \"rehearse\", \"verify_data\"}";
+     \"allow_breaking\", \"rehearse\", \"verify_data\", \"replace\"}";
 
 /// The steps that a client may request, by name. The switch to the new version is not among them, because only the
 /// cluster initiates it.
@@ -101,13 +101,14 @@ pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication,
     let contract = convert::read_contract(&plan.manifest).map_err(|error| invalid_manifest(Code::Malformed, &error))?;
     let mut safeguards = Safeguards {
         confirm_within_ms: plan.confirm_within_ms,
-        revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
+        revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize && !plan.replace),
         refusals_max: plan.refusals_max,
         allow_breaking: plan.allow_breaking,
         rehearse: plan.rehearse.map(rehearsal::read).transpose()?,
         verify_data: plan.verify_data,
         contract: contract.map(Box::new),
         thorough: false,
+        replace: plan.replace,
     };
     // `thorough` matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();

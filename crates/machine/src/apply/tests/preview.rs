@@ -30,6 +30,7 @@ const ON_TRAP: Safeguards = Safeguards {
     verify_data: false,
     contract: None,
     thorough: false,
+    replace: false,
 };
 
 #[test]
@@ -60,6 +61,7 @@ fn plan_rejection_matches_first_failed_check() {
         verify_data: false,
         contract: None,
         thorough: false,
+        replace: false,
     };
     let good = plan_of(Run::manifest(2, 1, &[]), false);
     for (plan, safeguards, refused) in [
@@ -165,6 +167,7 @@ fn preview_lists_steps_and_revert_conditions() {
         verify_data: false,
         contract: None,
         thorough: false,
+        replace: false,
     };
     let reshaping = plan_of(Run::manifest(2, 2, &[1]), false);
     let upgrade = preview_of(&run, &reshaping, safeguard_state);

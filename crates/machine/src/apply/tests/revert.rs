@@ -11,6 +11,7 @@ const ON_TRAP: Safeguards = Safeguards {
     verify_data: false,
     contract: None,
     thorough: false,
+    replace: false,
 };
 
 fn after_refusals(max: u64) -> Safeguards {
@@ -30,6 +31,7 @@ fn within(milliseconds: u64) -> Safeguards {
         verify_data: false,
         contract: None,
         thorough: false,
+        replace: false,
     }
 }
 

@@ -1,12 +1,12 @@
 //! The contract of a version: what it declares in addition to its manifest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::log::codec::Codec;
 use crate::manifest::{Error, is_name, nested_pointers};
 use crate::tables::model::{indexes, json, moves};
 use crate::{
-    DeclaredDifference, Digest, EventContract, Feature, Manifest, TableIndex, TableMove, Version, limits, record,
+    DeclaredDifference, Digest, EventContract, Feature, Manifest, Shape, TableIndex, TableMove, Version, limits, record,
 };
 
 /// The name of the application that runs jq programs, and of the query that invokes it.
@@ -36,6 +36,8 @@ pub struct Contract {
     pub internal: BTreeSet<String>,
     /// The names of the endpoints that the version may call.
     pub endpoints: BTreeSet<String>,
+    /// The earlier shapes of each table that has a chain of conversions, oldest first.
+    pub chains: BTreeMap<String, Vec<Shape>>,
 }
 
 /// The schema of one payload version of a command.
@@ -103,6 +105,7 @@ impl Contract {
     pub(crate) fn needs(&self) -> Option<Feature> {
         // The first match is returned, so the highest level comes first.
         let needs = [
+            (!self.chains.is_empty(), Feature::ChainedConversions),
             (!self.endpoints.is_empty(), Feature::Calls),
             (!self.internal.is_empty(), Feature::InternalCommands),
             (!self.indexes.is_empty(), Feature::Indexes),
@@ -217,6 +220,7 @@ impl Contract {
         }
         self.check_differences()?;
         self.check_endpoints()?;
+        self.check_chains(manifest)?;
         if let Some(name) = self.internal.iter().find(|name| manifest.command(name).is_none()) {
             return Err(Error::new(
                 "/commands",

@@ -1,6 +1,7 @@
 //! The stored types of applications, as they appear in entries and in the catalog.
 
 pub(crate) mod breaks;
+mod chains;
 pub(crate) mod contract;
 pub(crate) mod conversion;
 pub(crate) mod events;

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::log::codec::{Codec, Error, Reader, put_varint};
-use crate::{Contract, Failure, Index, RehearsalPlan, TableMove, TimeMs, limits, record, truncate_middle};
+use crate::{Contract, Failure, Feature, Index, RehearsalPlan, TableMove, TimeMs, limits, record, truncate_middle};
 
 /// The safeguards requested in a plan. Each field is encoded with its own tag, so a binary that does not know a tag
 /// parks instead of ignoring the field.
@@ -28,12 +28,14 @@ pub struct Safeguards {
     /// The version's contract, which is stored with the version once it is planned.
     ///
     /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
-    /// (moves), 14 (configuration), 15 (internal commands) and 16 (endpoints).
+    /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints) and 17 (chains).
     pub contract: Option<Box<Contract>>,
     /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
     /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
     /// retain their original behavior.
     pub thorough: bool,
+    /// Tag 18: whether the version replaces the new version of the application's open change.
+    pub replace: bool,
 }
 
 impl Safeguards {
@@ -41,6 +43,16 @@ impl Safeguards {
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Safeguards::default()
+    }
+
+    /// Returns the feature with the highest level among those that the plan requires.
+    pub(crate) fn needs(&self) -> Option<Feature> {
+        let needs = [
+            self.contract.as_deref().and_then(Contract::needs),
+            self.differences_need(),
+            self.replace.then_some(Feature::Replacements),
+        ];
+        needs.into_iter().flatten().max_by_key(|feature| feature.level())
     }
 
     /// Returns the table moves that the version's contract declares.
@@ -66,6 +78,7 @@ impl Codec for Safeguards {
             verify_data,
             contract,
             thorough,
+            replace,
         } = self;
         let nothing = Contract::default();
         let parts = contract.as_deref().unwrap_or(&nothing);
@@ -86,6 +99,8 @@ impl Codec for Safeguards {
             (14, unless_default(&parts.config)),
             (15, unless_default(&parts.internal)),
             (16, unless_default(&parts.endpoints)),
+            (17, unless_default(&parts.chains)),
+            (18, replace.then(Vec::new)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -119,6 +134,8 @@ impl Codec for Safeguards {
                 14 => safeguards.contract.get_or_insert_default().config = Codec::decode(reader)?,
                 15 => safeguards.contract.get_or_insert_default().internal = Codec::decode(reader)?,
                 16 => safeguards.contract.get_or_insert_default().endpoints = Codec::decode(reader)?,
+                17 => safeguards.contract.get_or_insert_default().chains = Codec::decode(reader)?,
+                18 => safeguards.replace = true,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -314,6 +331,10 @@ mod tests {
                                 .into_iter()
                                 .collect(),
                             internal: refusals_max.map(|_| "release".into()).into_iter().collect(),
+                            chains: refusals_max
+                                .map(|_| ("accounts".into(), vec![crate::Shape(1)]))
+                                .into_iter()
+                                .collect(),
                             endpoints: refusals_max.map(|_| "payments".into()).into_iter().collect(),
                             config: refusals_max.map_or_else(String::new, |most| format!("{{\"most\":{most}}}")),
                             moves: refusals_max
@@ -338,6 +359,7 @@ mod tests {
                         })
                     }),
                     thorough: refusals_max.is_some(),
+                    replace: revert_on_trap,
                 };
                 assert_eq!(Safeguards::from_bytes(&safeguards.to_bytes()), Ok(safeguards));
             }

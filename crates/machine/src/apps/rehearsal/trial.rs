@@ -150,9 +150,9 @@ impl Machine {
 /// An event's stream, key and value.
 type EventSeen = (String, Option<Bytes>, Bytes);
 
-/// Returns the open rehearsal window of the application's running change, if any.
+/// Returns the open rehearsal window of the application's upcoming change, if any.
 fn open_window<'c>(catalog: &'c Catalog, application: &str) -> Option<(ChangeId, &'c Upgrade, Index)> {
-    let (id, _, upgrade) = catalog.running_change(application)?;
+    let (id, _, upgrade) = catalog.upcoming_change(application)?;
     Some((id, upgrade, catalog.rehearsals.get(&id)?.open?))
 }
 
@@ -195,7 +195,8 @@ fn convert_to_previous<'a>(
             return Ok((without_effects(Outcome::Failed(failure)), Vec::new()));
         }
     };
-    let moving = tables.moving();
+    // A replacement is compared with a version that already uses the target tables.
+    let moving = tables.moving().filter(|moving| !moving.switched);
     for (id, key, row) in effects.writes.all() {
         // Writes to the target of a move were propagated back, and are compared in the source table.
         let has_moved = moving.is_some_and(|moving| moving.is_target(id));

@@ -156,6 +156,12 @@ features! {
     MalformedTimers 4 "a timer is deleted if the active version cannot parse its payload";
     /// A call whose result the active version cannot handle waits for a version that can.
     HeldCalls 4 "after a revert, calls are sent although no version can handle their results";
+    /// The catalog records which moves have been applied, instead of inferring that from version numbers.
+    AppliedSteps 4 "a hotfix or a skipped version can make a later upgrade skip a table move";
+    /// A version with the same layout can replace the new version of an open change.
+    Replacements 4 "a faulty version must be finalized or reverted before its fix can be deployed";
+    /// A version can declare conversions between neighboring shapes, which the host chains.
+    ChainedConversions 4 "a version must convert every earlier shape directly";
 }
 
 #[cfg(test)]

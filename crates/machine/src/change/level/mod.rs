@@ -99,7 +99,11 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
     let had_tables = catalog.has(Feature::KeptTables);
     let had_fingerprints = catalog.has(Feature::UniqueValues);
     let had_partial_rows = catalog.has(Feature::PartialRows);
+    let had_steps = catalog.has(Feature::AppliedSteps);
     catalog.cluster.level = level;
+    if !had_steps && catalog.has(Feature::AppliedSteps) {
+        crate::tables::moves::applied::derive(catalog);
+    }
     if !had_fingerprints && catalog.has(Feature::UniqueValues) {
         crate::tables::indexes::rescan_incomplete(catalog, time);
     }

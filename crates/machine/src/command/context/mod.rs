@@ -85,7 +85,9 @@ impl<'a> Tables<'a> {
     ) -> Option<Tables<'a>> {
         let application = catalog.applications.get(&upgrade.application)?;
         let version = application.versions.get(&upgrade.to)?;
-        let from = upgrade.from.filter(|_| !upgrade.finalize);
+        // A replacement keeps the revert target of the open change.
+        let open = application.reversible.and_then(|open| catalog.upgrade(open));
+        let from = open.unwrap_or(upgrade).from.filter(|_| !upgrade.finalize);
         Some(Tables {
             version,
             catalog,
@@ -290,6 +292,31 @@ impl<'a> CommandContext<'a> {
 
     /// Converts a document with the version returned by [`Tables::converter`]. Fails if that is `None`.
     pub(crate) fn convert_by(
+        &mut self,
+        version: Option<&'a ApplicationVersion>,
+        table: &str,
+        key: &[u8],
+        document: &[u8],
+        mut from: Shape,
+        to: Shape,
+    ) -> Result<Bytes, Misuse> {
+        let intermediate = version.and_then(|version| {
+            let spec = version
+                .manifest
+                .table(table)
+                .filter(|it| !it.converts_directly(from, to))?;
+            spec.shapes_between(self.tables.catalog.contract_of(version), from, to)
+        });
+        let mut converted: Option<Bytes> = None;
+        for next in intermediate.unwrap_or_default() {
+            let document = converted.as_deref().unwrap_or(document);
+            converted = Some(self.call_migrate(version, table, key, document, from, next)?);
+            from = next;
+        }
+        self.call_migrate(version, table, key, converted.as_deref().unwrap_or(document), from, to)
+    }
+
+    fn call_migrate(
         &mut self,
         version: Option<&'a ApplicationVersion>,
         table: &str,

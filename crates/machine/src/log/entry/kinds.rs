@@ -297,9 +297,7 @@ impl Body {
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         if let Body::PlanWithSafeguards(PlanWithSafeguards { safeguards, .. }) = self.bare()
-            && let Some(feature) = safeguards
-                .differences_need()
-                .or_else(|| safeguards.contract.as_ref()?.needs())
+            && let Some(feature) = safeguards.needs()
         {
             return Some(feature);
         }

@@ -544,6 +544,7 @@ fn plan_with_safeguards() -> PlanWithSafeguards {
             verify_data: false,
             contract: None,
             thorough: false,
+            replace: false,
         },
     }
 }

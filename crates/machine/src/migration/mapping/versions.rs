@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::migration::model::mapping::Mapping;
-use crate::{Catalog, Manifest, MoveProgram, Shape, TableMove, Version};
+use crate::{Catalog, Contract, Manifest, MoveProgram, Shape, TableMove, Version};
 
 impl Mapping {
     /// Returns a mapping with only the moves that lead from the source's version to this cluster's active version.
@@ -22,9 +22,9 @@ impl Mapping {
         let Some(local) = catalog.active_version(application).map(|version| &version.manifest) else {
             return Ok(Mapping::default());
         };
-        let declared = |version| (catalog.contract(application, version)).map_or(&[][..], |contract| &contract.moves);
+        let contract = |version| catalog.contract(application, version);
         if source_version <= local.version {
-            return forward(declared(local.version), source_version, source_tables, local);
+            return forward(contract(local.version), source_version, source_tables, local);
         }
         let versions = catalog.applications.get(application).map(|known| &known.versions);
         let Some(later) = versions.and_then(|versions| versions.get(&source_version)) else {
@@ -32,7 +32,7 @@ impl Mapping {
         };
         let tables = local.tables.iter().map(|table| (table.name.clone(), table.shape));
         let mut mapping = forward(
-            declared(source_version),
+            contract(source_version),
             local.version,
             &tables.collect(),
             &later.manifest,
@@ -63,11 +63,12 @@ impl Mapping {
 
 /// Selects the moves that an upgrade from version `earlier`, which has `tables`, to the version `later` would run.
 fn forward(
-    declared: &[TableMove],
+    contract: Option<&Contract>,
     earlier: Version,
     tables: &BTreeMap<String, Shape>,
     later: &Manifest,
 ) -> Result<Mapping, String> {
+    let declared = contract.map_or(&[][..], |contract| &contract.moves);
     let due = || declared.iter().filter(|one| one.since > earlier);
     for first in due() {
         let shares_table = |next: &&TableMove| {
@@ -92,7 +93,7 @@ fn forward(
             one.forward.document,
             Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. })
         );
-        if *from != to.shape && to.converts.contains(from) {
+        if *from != to.shape && to.converts_from(contract, *from) {
             mapping.converted_moves.push(mapping.moves.len() as u64);
         } else if *from != to.shape && !is_created {
             return Err(format!(

@@ -105,6 +105,8 @@ const PARTS: &[Part] = &[
     contract_field!(endpoints),
     field!(cluster.calls),
     field!(remainders),
+    field!(recorded_moves),
+    contract_field!(chains),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -15,6 +15,10 @@ impl Catalog {
         self.contracts.get(application)?.get(&version)
     }
 
+    pub(crate) fn contract_of(&self, version: &ApplicationVersion) -> Option<&Contract> {
+        self.contract(&version.manifest.application, version.manifest.version)
+    }
+
     /// Returns the contract of an application's active version, if it has one.
     pub(crate) fn active_contract(&self, application: &str) -> Option<&Contract> {
         self.contract(application, self.active_version(application)?.manifest.version)
@@ -68,8 +72,8 @@ impl Catalog {
             .chain(retained)
             .find(|version| {
                 version.manifest.table(table).is_some_and(|spec| {
-                    (spec.shape == from && spec.converts.contains(&to))
-                        || (spec.shape == to && spec.converts.contains(&from))
+                    spec.converts_directly(from, to)
+                        || spec.shapes_between(self.contract_of(version), from, to).is_some()
                 })
             })
     }

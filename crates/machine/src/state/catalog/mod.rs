@@ -23,8 +23,8 @@ use crate::tables::model::timers::failed_timers_of;
 use crate::{
     AUDIT_STREAM, Access, Admission, ArchiveSummary, Cause, Certificates, Change, ChangeId, ClusterId, Code, Contract,
     Conversions, Digest, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId,
-    RegisterNode, Rehearsal, RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service, Setting, Skipped,
-    TableId, TimeMs, Version, feed_of, record,
+    RecordedMove, RegisterNode, Rehearsal, RehearsalPlan, Removed, SafeguardState, Safeguards, Security, Service,
+    Setting, Skipped, TableId, TimeMs, Version, feed_of, record,
 };
 
 pub use section::Section;
@@ -95,6 +95,8 @@ pub struct Catalog {
     pub topic_copies: Section<TopicCopies>,
     /// The stores of remainders, by application, in ascending order of their ids.
     pub remainders: Section<BTreeMap<String, Vec<Store>>>,
+    /// The moves of finalized and reverted versions, by application.
+    pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

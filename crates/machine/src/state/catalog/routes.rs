@@ -19,7 +19,8 @@ impl Catalog {
         let mut unvisited = BTreeSet::new();
         if self.has(Feature::ConversionRoutes) {
             let versions = self.retained_versions(&reader.manifest.application);
-            for spec in versions.filter_map(|version| version.manifest.table(table)) {
+            for (version, spec) in versions.filter_map(|it| Some((it, it.manifest.table(table)?))) {
+                unvisited.extend(spec.chain(self.contract_of(version)));
                 unvisited.extend(spec.converts.iter().copied().chain([spec.shape]));
             }
             unvisited.remove(&from);

@@ -95,7 +95,9 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     };
     let running = catalog.running_change(name);
     let before = running.and_then(|(_, change, upgrade)| upgrade.from.filter(|_| change.stage == Stage::Switched));
-    let remaining = running.filter(|(_, change, _)| change.stage == Stage::Ready);
+    let remaining = catalog
+        .upcoming_change(name)
+        .filter(|(_, change, _)| change.stage == Stage::Ready);
     let remaining = remaining.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
     let versions = application
         .active

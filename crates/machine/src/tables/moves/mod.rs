@@ -5,6 +5,7 @@
 //! targets (`command::context`). After the switch, writes are copied from the targets back to the sources until the
 //! change is finalized. The source tables are then emptied.
 
+pub(crate) mod applied;
 mod backfill;
 pub(crate) mod partial;
 mod spec;
@@ -14,16 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use self::applied::{Status, Transition};
 use super::remainders::stores;
 use crate::{
-    ApplicationVersion, Catalog, ChangeId, Feature, RunningMoves, Shape, Stage, StoredMove, TableId, TableMove, TimeMs,
-    Version, limits,
+    Catalog, ChangeId, Feature, Manifest, RunningMoves, Stage, StoredMove, TableId, TableMove, TimeMs, Version, limits,
 };
 
 pub(crate) use backfill::blockers;
 pub use backfill::next_move;
-pub(crate) use spec::check_due;
 pub use spec::planned;
+pub(crate) use spec::{check_due, performed};
 
 impl Catalog {
     /// Returns the target table of that name, if the upcoming version moves rows into it.
@@ -60,23 +61,71 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     }
 }
 
-/// Returns the declared moves that apply to an upgrade from version `from`.
-pub(crate) fn due<'c>(catalog: &'c Catalog, name: &str, from: Version, moves: &'c [TableMove]) -> Vec<&'c TableMove> {
-    let before = catalog
-        .applications
-        .get(name)
-        .and_then(|known| known.versions.get(&from));
-    let has = |table: &str| before.is_some_and(|before| before.manifest.table(table).is_some());
-    let due = moves.iter().filter(|one| one.since > from && has(&one.from));
-    due.collect()
+/// Returns the moves, among those that `after` declares, that apply to an upgrade from version `from`.
+fn due<'c>(catalog: &Catalog, from: Version, after: &Manifest, declared: &'c [TableMove]) -> Vec<&'c TableMove> {
+    let application = catalog.applications.get(&after.application);
+    let Some(before) = application.and_then(|it| Some(&it.versions.get(&from)?.manifest)) else {
+        return Vec::new();
+    };
+    let transition = Transition {
+        catalog,
+        before,
+        after,
+        declared,
+    };
+    declared
+        .iter()
+        .filter(|one| transition.status(one) == Status::Due)
+        .collect()
+}
+
+/// Returns the moves, among those that `after` declares, that are not known to be part of the layout of `before`.
+pub(crate) fn unapplied<'c>(
+    catalog: &'c Catalog,
+    before: &'c Manifest,
+    after: &'c Manifest,
+    declared: &'c [TableMove],
+) -> impl Iterator<Item = &'c TableMove> {
+    let transition = Transition {
+        catalog,
+        before,
+        after,
+        declared,
+    };
+    declared
+        .iter()
+        .filter(move |one| transition.status(one) != Status::Applied)
+}
+
+/// Makes the running moves use the code of a version that has replaced the new version of their change.
+pub(crate) fn replace_version(catalog: &mut Catalog, name: &str, to: Version) {
+    let declared = catalog
+        .contract(name, to)
+        .map(|it| it.moves.clone())
+        .unwrap_or_default();
+    let Some(moving) = catalog.moving_mut(name) else {
+        return;
+    };
+    moving.to = to;
+    for stored in &mut moving.moves {
+        if let Some(one) = declared.iter().find(|one| one.has_tables_of(&stored.spec)) {
+            stored.spec.back = one.back.clone();
+        }
+    }
+    let moving = moving.clone();
+    stores::switch_moves(catalog, name, &moving);
 }
 
 fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from: Version, to: Version) {
     let Some(application) = catalog.applications.get(name) else {
         return;
     };
-    let declared = catalog.contract(name, to).map_or(&[][..], |contract| &contract.moves);
-    let due = due(catalog, name, from, declared);
+    let Some(after) = application.versions.get(&to).map(|it| &it.manifest) else {
+        return;
+    };
+    let contract = catalog.contract(name, to);
+    let declared = contract.map_or(&[][..], |contract| &contract.moves);
+    let due = due(catalog, from, after, declared);
     let mut next = catalog.table_next;
     let mut new_table = || {
         let id = next;
@@ -102,7 +151,9 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
             from_shape,
             to: *targets.entry(&spec.to).or_insert_with(&mut new_table),
             to_shape,
-            is_converted: is_converted(&application.versions, to, &spec.to, from_shape),
+            is_converted: after
+                .table(&spec.to)
+                .is_some_and(|it| it.converts_from(contract, from_shape)),
             is_linked: spec.forward.key.is_some() || (spec.is_whole() && others.count() > 1),
             reached: Bytes::new(),
             scanned: 0,
@@ -130,12 +181,6 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
     };
     stores::open_moves(catalog, name, &moving);
     catalog.moves.entry(name.to_owned()).or_default().running = Some(moving);
-}
-
-/// Returns whether a version's `migrate` converts between `shape` and the version's own, different shape of `table`.
-fn is_converted(versions: &BTreeMap<Version, ApplicationVersion>, version: Version, table: &str, shape: Shape) -> bool {
-    let table = versions.get(&version).and_then(|version| version.manifest.table(table));
-    table.is_some_and(|table| table.shape != shape && table.converts.contains(&shape))
 }
 
 /// Sets the direction of the moves according to whether the new version is active.

@@ -39,6 +39,12 @@ pub(super) async fn find(
     }
     let Some(id) = app.change else { return Ok(None) };
     let change = admin.change(id).await?;
+    if app.reversible == Some(id) {
+        // Only a replacement can be in progress while a change is open.
+        let mut changes = admin.changes().await?.changes.into_iter();
+        let replacement = changes.find(|it| it.application == app.name && it.to == version && !it.stage.is_final());
+        return Ok(replacement.map(|change| AlreadyDeployed::InProgress(Box::new(change))));
+    }
     Ok((change.to == version).then(|| AlreadyDeployed::InProgress(Box::new(change))))
 }
 

@@ -51,6 +51,10 @@ pub struct UpgradeArguments {
     /// Finalize as soon as the new version is active, so that the upgrade cannot be reverted
     #[arg(long, alias = "no-way-back")]
     pub finalize: bool,
+    /// Replace the new version of the open change with this one, which must have the same tables, shapes and moves; the
+    /// change keeps its revert target and its safeguards
+    #[arg(long, conflicts_with_all = ["finalize", "confirm_within", "no_revert_on_trap", "refusals_max"])]
+    pub replace: bool,
     /// Revert automatically unless `change confirm` or `change finalize` is run within this time after the switch, such
     /// as 90s, 10m or 2h
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "finalize")]
@@ -134,6 +138,7 @@ impl UpgradeArguments {
             allow_breaking: self.allow_breaking,
             rehearse: self.rehearsal.into_request(),
             verify_data: self.verify_data,
+            replace: self.replace,
         };
         if let Some(app) = app
             && let Some(again) = already_deployed::find(&admin, app, &package).await?
@@ -212,7 +217,7 @@ async fn resume_existing(
             change
         }
     };
-    conclude(&change, flags, environment)
+    conclude(admin, &change, options.is_some_and(|it| it.replace), flags, environment).await
 }
 
 /// Returns the error for installing an application that already has an active version.
@@ -248,7 +253,7 @@ async fn run(
     let id = package.plan(admin, options).await?;
     let watch = Watch::deployment(flags.json, environment);
     let change = watch.until(admin, id, |change| is_done(change, options.finalize));
-    conclude(&change.await?, flags, environment)
+    conclude(admin, &change.await?, options.replace, flags, environment).await
 }
 
 /// Returns whether the new version is active and, if `finalize` is set, the change is finalized.
@@ -260,14 +265,28 @@ fn is_done(change: &ChangeRecord, finalize: bool) -> bool {
     }
 }
 
-fn conclude(change: &ChangeRecord, flags: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+async fn conclude(
+    admin: &Admin,
+    change: &ChangeRecord,
+    is_replacement: bool,
+    flags: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<()> {
     if flags.json {
         return Ok(());
     }
+    // The switch index of an open change is that of the version that was replaced.
     let at = change
         .switch_index
+        .filter(|_| !is_replacement || change.stage.is_final())
         .map_or_else(String::new, |index| format!(", since index {index}"));
     output::line(format!("{} version {} is active{at}", change.application, change.to))?;
+    let open = if is_replacement && let Some(id) = admin.app(&change.application).await?.reversible {
+        Some(admin.change(id).await?)
+    } else {
+        None
+    };
+    let change = open.as_ref().unwrap_or(change);
     if change.stage == Stage::Switched && change.from.is_some() {
         let id = change.id;
         output::line(format!(

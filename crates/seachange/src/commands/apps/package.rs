@@ -60,6 +60,8 @@ pub struct PlanOptions {
     pub rehearse: Option<RehearsalRequest>,
     /// Verify before the switch that every stored row converts to the new shape and back.
     pub verify_data: bool,
+    /// Replace the new version of the application's open change.
+    pub replace: bool,
 }
 
 impl PlanOptions {
@@ -72,6 +74,7 @@ impl PlanOptions {
         allow_breaking: None,
         rehearse: None,
         verify_data: false,
+        replace: false,
     };
 }
 
@@ -226,6 +229,7 @@ impl Package {
         plan.allow_breaking = options.allow_breaking.clone();
         plan.rehearse = options.rehearse.clone();
         plan.verify_data = options.verify_data;
+        plan.replace = options.replace;
         plan
     }
 }

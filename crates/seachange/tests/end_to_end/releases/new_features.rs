@@ -61,7 +61,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "split",
-        features: &[Feature::PartialRows],
+        features: &[Feature::PartialRows, Feature::AppliedSteps],
         run: |cluster| Box::pin(split(cluster)),
     },
     Step {
@@ -124,6 +124,11 @@ const STEPS: &[Step] = &[
         name: "hotfix",
         features: &[Feature::Remainders, Feature::ConversionRoutes],
         run: |cluster| Box::pin(revert_and_hotfix(cluster)),
+    },
+    Step {
+        name: "replacement",
+        features: &[Feature::Replacements, Feature::ChainedConversions],
+        run: |cluster| Box::pin(replace_version(cluster)),
     },
     Step {
         name: "malformed",
@@ -266,6 +271,30 @@ async fn revert_and_hotfix(cluster: &mut LocalCluster) {
         "--finalize",
     ]);
     assert_eq!(json_of(&line.ok(&["get", "savings", "accounts", "a"]))["balance"], 7);
+}
+
+/// Upgrades the second ledger with a chain, replaces that version, and reverts.
+async fn replace_version(cluster: &mut LocalCluster) {
+    let line = CommandLine::of(cluster);
+    let packages = [4, 5].map(|version| {
+        crate::tables::package("ledger-2", "ledger.wasm", |manifest| {
+            manifest
+                .replace("\"ledger\"", "\"savings\"")
+                .replace("ledger.transfers", "savings.transfers")
+                .replace("version = 2", &format!("version = {version}"))
+                .replace("converts", "chain")
+        })
+    });
+    let [faulty, fix] = packages.each_ref().map(|it| it.path().to_str().unwrap());
+    let change = line.json(&["app", "upgrade", "savings", faulty])["id"].to_string();
+    // The repetition must recognize the version, although the manifests in responses omit `chain`.
+    for _ in 0..2 {
+        let output = line.ok(&["app", "upgrade", "savings", fix, "--replace"]);
+        assert!(output.contains(&format!("change revert {change} ")), "{output}");
+    }
+    line.ok(&["send", "savings", "open", r#"{"id":"b","owner":"Ada L","balance":8}"#]);
+    line.ok(&["change", "revert", &change]);
+    assert_eq!(json_of(&line.ok(&["get", "savings", "accounts", "b"]))["balance"], 8);
 }
 
 /// Leaves a failed timer whose command refuses its payload as the SDKs do if they cannot parse it.

@@ -25,12 +25,18 @@ pub(super) struct Batch {
     pub traps_in: Option<u16>,
 }
 
-pub(super) fn package(version: u16) -> anyhow::Result<Package> {
+/// Returns the number in a version's manifest. Each version also has a fix, with the same code and the next number.
+pub(super) fn number(version: u16, is_fix: bool) -> u32 {
+    2 * u32::from(version) - 1 + u32::from(is_fix)
+}
+
+pub(super) fn package(version: u16, is_fix: bool) -> anyhow::Result<Package> {
+    let number = number(version, is_fix);
     let converts: Vec<u16> = (1..version).collect();
     let mut manifest = format!(
         r#"
 application = "{APPLICATION}"
-version = {version}
+version = {number}
 commands = [{{ name = "write" }}]
 queries = [{{ name = "up" }}, {{ name = "down" }}]
 tables = [
@@ -47,7 +53,10 @@ tables = [
 }
 
 pub(in crate::workloads) fn versions() -> impl Iterator<Item = NativeApplication> {
-    (1..=VERSION_MAX).map(|version| NativeApplication::new(APPLICATION, Version(version.into()), Tickets { version }))
+    (1..=VERSION_MAX).flat_map(|version| {
+        [false, true]
+            .map(|is_fix| NativeApplication::new(APPLICATION, Version(number(version, is_fix)), Tickets { version }))
+    })
 }
 
 struct Tickets {

@@ -13,7 +13,7 @@ use seachange::commands::apps::package::PlanOptions;
 use serde_json::json;
 
 pub(super) use self::application::versions;
-use self::application::{APPLICATION, Batch, VERSION_MAX, package};
+use self::application::{APPLICATION, Batch, VERSION_MAX, number, package};
 use self::model::{Operation, State};
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;
@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     context.retry(|| install(&context.admin)).await;
     let client = context.connect()?;
     write(context, &client).await?;
-    let (mut version, mut change) = (2, 0);
+    let (mut version, mut change, mut is_first) = (2, 0, true);
     for ending in [Ending::Revert, Ending::Trap, Ending::Finalize].into_iter().cycle() {
         if context.should_stop() {
             break;
@@ -49,6 +49,14 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
         }
         change = upgrade(context, &client, version, change).await?;
         write(context, &client).await?;
+        // The first round always has a replacement, so that short scenarios include one.
+        if std::mem::take(&mut is_first) || context.below(3) == 0 {
+            while !context.retry(|| replace(&context.admin, version, change)).await {
+                submit(context, &client).await?;
+                context.pause().await;
+            }
+            submit(context, &client).await?;
+        }
         let stage = context.retry(|| end(context, &client, change, version, ending)).await;
         version += u16::from(stage == Stage::Finalized);
         write(context, &client).await?;
@@ -62,7 +70,7 @@ async fn install(admin: &Admin) -> anyhow::Result<()> {
     if admin.app(APPLICATION).await.is_ok_and(|app| app.in_force.is_some()) {
         return Ok(());
     }
-    let change = package(1)?.plan(admin, &PlanOptions::FINALIZE).await?;
+    let change = package(1, false)?.plan(admin, &PlanOptions::FINALIZE).await?;
     anyhow::bail!("change {change} has not switched yet")
 }
 
@@ -84,8 +92,29 @@ async fn plan(admin: &Admin, version: u16, previous: u64) -> anyhow::Result<Opti
     if let Some(change) = changes.pop() {
         return Ok((change.stage == Stage::Switched).then_some(change.id));
     }
-    package(version)?.plan(admin, &PlanOptions::default()).await?;
+    package(version, false)?.plan(admin, &PlanOptions::default()).await?;
     Ok(None)
+}
+
+/// Plans the fix of an open change's version, unless that is in progress. Returns whether the fix has replaced the
+/// version, or the change has ended.
+async fn replace(admin: &Admin, version: u16, open: u64) -> anyhow::Result<bool> {
+    let mut changes = admin.changes().await?.changes;
+    changes.retain(|it| it.application == APPLICATION && !it.stage.is_final());
+    if !changes
+        .iter()
+        .any(|it| it.id == open && it.to == number(version, false))
+    {
+        return Ok(true);
+    }
+    if changes.len() == 1 {
+        let options = PlanOptions {
+            replace: true,
+            ..PlanOptions::default()
+        };
+        package(version, true)?.plan(admin, &options).await?;
+    }
+    Ok(false)
 }
 
 /// Tries to end a change, and returns its final stage. That can differ from `ending` if an earlier trap was delayed.

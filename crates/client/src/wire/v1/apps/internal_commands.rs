@@ -14,4 +14,8 @@ pub struct InternalCommands {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<String>>))]
     pub endpoints: BTreeMap<u32, BTreeSet<String>>,
+    /// The `chain` of each table, by application version. Versions and tables without one are omitted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BTreeMap<String, Vec<u16>>>))]
+    pub chains: BTreeMap<u32, BTreeMap<String, Vec<u16>>>,
 }

@@ -256,6 +256,11 @@ pub struct TableDeclaration {
     /// Other shapes that the version's `migrate` converts from and back to.
     #[serde(default)]
     pub converts: Vec<u16>,
+    /// Earlier shapes, oldest first. The version's `migrate` converts between each shape and the next, ending with `shape`,
+    /// and the host chains these conversions. Requires level 4. Responses omit this field; see
+    /// `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chain: Vec<u16>,
     /// The table's secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
@@ -269,6 +274,7 @@ impl TableDeclaration {
             name: name.into(),
             shape,
             converts: Vec::new(),
+            chain: Vec::new(),
             indexes: Vec::new(),
         }
     }

@@ -22,7 +22,7 @@ pub struct ChangePlan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_within_ms: Option<u64>,
     /// Whether to revert the change at the first command on which the new version traps and the old one does not. The
-    /// default is `true` unless `finalize` is set.
+    /// default is `true` unless `finalize` or `replace` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert_on_trap: Option<bool>,
     /// The number of commands that the new version may refuse although the old version would have applied them. One
@@ -43,6 +43,10 @@ pub struct ChangePlan {
     /// Whether to verify before the switch that every stored row can be converted to the new shape and back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub verify_data: bool,
+    /// Whether the version replaces the new version of the application's open change, which keeps its id, its revert
+    /// target and its safeguards. Both versions must have the same tables, shapes and moves. Requires level 4.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
 }
 
 impl ChangePlan {
@@ -59,6 +63,7 @@ impl ChangePlan {
             allow_breaking: None,
             rehearse: None,
             verify_data: false,
+            replace: false,
         }
     }
 }

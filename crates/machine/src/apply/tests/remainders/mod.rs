@@ -1,5 +1,6 @@
 //! Tests that reverts lose nothing, with an application whose conversions each test defines.
 
+mod layouts;
 mod moves;
 mod property;
 mod shapes;
@@ -98,9 +99,17 @@ fn table_move(from: &str, to: &str, forward: Direction, back: Direction) -> Tabl
 struct Layout {
     tables: Vec<TableSpec>,
     contract: Contract,
+    replace: bool,
 }
 
 impl Layout {
+    fn replacing(&self) -> Layout {
+        Layout {
+            replace: true,
+            ..self.clone()
+        }
+    }
+
     fn new(tables: &[TableSpec], moves: &[TableMove]) -> Layout {
         let mut layout = Layout::default();
         (layout.tables, layout.contract.moves) = (tables.to_vec(), moves.to_vec());
@@ -218,7 +227,8 @@ impl Shop {
             },
             safeguards: Safeguards {
                 contract: Some(Box::new(contract)),
-                revert_on_trap: self.version > 1,
+                revert_on_trap: self.version > 1 && !layout.replace,
+                replace: layout.replace,
                 ..Safeguards::default()
             },
         }))
@@ -233,6 +243,20 @@ impl Shop {
         };
         self.run.ready(1, self.change);
         self.run.ready(2, self.change);
+    }
+
+    /// Plans a replacement, and makes it ready. Steps still apply to the open change.
+    #[track_caller]
+    fn plan_replacement(&mut self, layout: &Layout) -> ChangeId {
+        let open = self.change;
+        self.plan(&layout.replacing());
+        std::mem::replace(&mut self.change, open)
+    }
+
+    #[track_caller]
+    fn deploy(&mut self, layout: &Layout) {
+        self.upgrade(layout);
+        self.step(Step::Finalize);
     }
 
     /// Applies one row's worth of the work that the switch waits for. Returns whether there was any.

@@ -84,6 +84,8 @@ enum Operation {
     Trap(usize, usize, usize),
     /// Aborts or finalizes, depending on the stage.
     End,
+    /// Deploys the active layout again, as a hotfix or as a replacement, depending on the stage.
+    Fix,
 }
 
 struct ModelRow {
@@ -98,6 +100,10 @@ struct Model {
     /// The number of finalized changes.
     finalized: usize,
     stage: Option<Stage>,
+    /// The layout of the last finalized change.
+    layout: Layout,
+    /// The first version that was planned with the next layout.
+    since: Option<Version>,
     rows: BTreeMap<usize, ModelRow>,
 }
 
@@ -124,6 +130,8 @@ impl Model {
             generations,
             finalized: 0,
             stage: None,
+            layout: Layout::new(&[table("t0", 1, &[])], &[]),
+            since: None,
             rows: BTreeMap::new(),
         }
     }
@@ -158,6 +166,8 @@ impl Model {
             Notation::ProgramsWithKeys => (vec![], Some((programs("key", &up), programs("unkey", &down)))),
         };
         let moved = directions.map(|(forward, back)| table_move(&self.table(0), &self.table(1), forward, back));
+        let since = self.since.unwrap_or_default();
+        let moved = moved.map(|one| TableMove { since, ..one });
         Layout::new(&[table(&self.table(1), new, &converts)], moved.as_slice())
     }
 
@@ -226,6 +236,7 @@ impl Model {
             (Operation::Settle, _) => self.shop.settle(),
             (Operation::Advance, None) => {
                 self.shop.plan(&self.next_layout());
+                self.since.get_or_insert(Version(self.shop.version));
                 self.stage = Some(Stage::Ready);
             }
             (Operation::Advance, Some(Stage::Ready)) => self.step(Step::Switch, Some(Stage::Switched)),
@@ -235,17 +246,26 @@ impl Model {
                 self.set(key, field, value, false);
             }
             (Operation::End, Some(Stage::Ready)) => self.step(Step::Abort, None),
-            (Operation::End, Some(_)) if self.finalized + 1 < GENERATIONS => {
-                self.step(Step::Finalize, None);
-                self.finalized += 1;
-                for row in self.rows.values_mut() {
-                    row.views = [
-                        row.views[1],
-                        map(&self.generations[self.finalized].mappings[0], row.views[1]),
-                    ];
-                }
+            (Operation::End, Some(_)) if self.finalized + 1 < GENERATIONS => self.finalize(),
+            (Operation::Fix, _) if !self.shop.catalog().has(Feature::Replacements) => {}
+            (Operation::Fix, None) => self.shop.deploy(&self.layout),
+            (Operation::Fix, Some(Stage::Switched)) => {
+                let fix = self.shop.plan_replacement(&self.next_layout());
+                assert_eq!(self.shop.run.step(fix, Step::Switch), "done");
             }
-            (Operation::Trap(..) | Operation::End, _) => {}
+            (Operation::Trap(..) | Operation::End | Operation::Fix, _) => {}
+        }
+    }
+
+    fn finalize(&mut self) {
+        self.step(Step::Finalize, None);
+        (self.layout, self.since) = (self.next_layout(), None);
+        self.finalized += 1;
+        for row in self.rows.values_mut() {
+            row.views = [
+                row.views[1],
+                map(&self.generations[self.finalized].mappings[0], row.views[1]),
+            ];
         }
     }
 
@@ -311,6 +331,7 @@ fn operations() -> impl Strategy<Value = Vec<Operation>> {
         10 => Just(Operation::Advance),
         2 => change().prop_map(|(key, field, value)| Operation::Trap(key, field, value)),
         2 => Just(Operation::End),
+        3 => Just(Operation::Fix),
     ];
     prop::collection::vec(operation, 0..80)
 }

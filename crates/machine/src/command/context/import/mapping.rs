@@ -112,7 +112,8 @@ impl CommandContext<'_> {
         let program = one.direction.document.as_ref();
         let is_created = matches!(program, Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }));
         let spec = self.tables.version.manifest.table(one.target);
-        let converts = |from| !mapping.moves_backward && spec.is_some_and(|spec| spec.converts.contains(&from));
+        let contract = self.tables.contract();
+        let converts = |from| !mapping.moves_backward && spec.is_some_and(|spec| spec.converts_from(contract, from));
         let document = match row
             .shape
             .filter(|from| *from != shape && (!is_created || converts(*from)))

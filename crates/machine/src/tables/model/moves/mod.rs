@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::indexes::describe_rows;
 use super::indexes::listing::ViolationDelta;
 use crate::manifest::Error;
-use crate::{ChangeId, Manifest, RowViolation, Shape, TableId, TimeMs, Version, limits, record, variants};
+use crate::{ChangeId, Digest, Manifest, RowViolation, Shape, TableId, TimeMs, Version, limits, record, variants};
 use fields::{NotAnObject, first_not_taken};
 
 /// The state of an application's moves.
@@ -23,6 +23,24 @@ pub struct Moves {
     pub first: BTreeMap<String, Version>,
 }
 record!(Moves { running, first });
+
+/// A move that has been applied or reverted. Its tables and `since` identify it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordedMove {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) since: Version,
+    /// The digest of the forward programs. It is only used to recognize the move under another `since`.
+    pub(crate) programs: Digest,
+    pub(crate) is_reverted: bool,
+}
+record!(RecordedMove {
+    from,
+    to,
+    since,
+    programs,
+    is_reverted
+});
 
 /// The moves of one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -309,7 +327,7 @@ pub struct TableMove {
     pub from: String,
     /// The target table, in the declaring version.
     pub to: String,
-    /// The first version with the new layout. An upgrade from this version or a later one skips the move.
+    /// The first version with the new layout. Together with the tables, it identifies the move.
     pub since: Version,
     /// The transformation from source rows to target rows.
     pub forward: Direction,
@@ -371,6 +389,10 @@ impl Direction {
 }
 
 impl TableMove {
+    pub(crate) fn has_tables_of(&self, other: &TableMove) -> bool {
+        self.from == other.from && self.to == other.to
+    }
+
     /// Returns whether documents are moved unchanged.
     #[must_use]
     pub fn is_whole(&self) -> bool {
