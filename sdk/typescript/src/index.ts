@@ -11,4 +11,4 @@ export { Refusal } from "./refusal.js";
 export type { IndexRange, KeyRange, Row } from "./scan.js";
 export { s, type Infer, type Json, type Schema } from "./schema.js";
 export { stream, type Stream } from "./stream.js";
-export { conversion, table, type Conversion, type Index, type Table } from "./table.js";
+export { chain, conversion, table, type Chain, type Conversion, type Index, type Table } from "./table.js";

@@ -22,11 +22,48 @@ export function conversion<T, Other>(declaration: Conversion<T, Other>): Convers
   return declaration;
 }
 
+/** The conversion between two neighbouring shapes of a chain. */
+interface Link<Earlier, Later> {
+  up(document: Earlier, key: Key): Later;
+  down(document: Later, key: Key): Earlier;
+}
+
+/** A table's shapes in order, with a conversion between each two neighbours. The last shape has the type `T`. */
+export class Chain<T> {
+  /** The number of the last shape. */
+  readonly shape: number;
+  readonly schema: Schema<T>;
+  /** The earlier shapes, each with its conversion to the next one. */
+  readonly links: readonly Conversion<unknown>[];
+
+  /** @internal */
+  constructor(shape: number, schema: Schema<T>, links: Conversion<unknown>[]) {
+    this.shape = shape;
+    this.schema = schema;
+    this.links = links;
+  }
+
+  /** Returns a chain with one more shape. `up` converts to that shape from the previous one, and `down` back. */
+  to<Next>(shape: number, schema: Schema<Next>, link: Link<T, NoInfer<Next>>): Chain<Next> {
+    if (shape <= this.shape) {
+      throw new RangeError(`Shape ${shape} cannot follow shape ${this.shape} in a chain. Use a higher number.`);
+    }
+    return new Chain(shape, schema, [...this.links, { ...link, shape: this.shape, schema: this.schema }]);
+  }
+}
+
+/** Starts a chain of conversions at a table's earliest shape. */
+export function chain<T>(shape: number, schema: Schema<T>): Chain<T> {
+  return new Chain(shape, schema, []);
+}
+
 interface Options<T, I extends string> {
   indexes?: Record<I, Index>;
   /** The number of the document format. The default is 1. */
   shape?: number;
-  /** A conversion for every other shape that the table has had. */
+  /** The conversions between neighbouring shapes. The chain must end at `shape`. It requires level 4. */
+  chain?: Chain<NoInfer<T>>;
+  /** A direct conversion for every other shape that the table has had, except for those in `chain`. */
   converts?: Conversion<NoInfer<T>>[];
 }
 
@@ -102,5 +139,11 @@ export function table<T, I extends string = never>(
   schema: Schema<T>,
   options: Options<T, I> = {},
 ): Table<T, I> {
+  const { shape = 1, chain } = options;
+  if (chain && chain.shape !== shape) {
+    throw new RangeError(
+      `The table ${name} has shape ${shape}, but its chain ends at shape ${chain.shape}. Give both the same number.`,
+    );
+  }
   return new Table(name, schema, options);
 }

@@ -18,7 +18,8 @@ after(() => rmSync(project, { recursive: true }));
 
 /** Builds an application from one line of code, which is line 2 of its file, and the fields of its declaration. */
 function build(code: string, fields = ""): Map<string, string> {
-  const imports = 'import { application, command, config, resultHandler, s, stream, table } from "seachange-sdk";';
+  const imports =
+    'import { application, chain, command, config, resultHandler, s, stream, table } from "seachange-sdk";';
   const declaration = `export default application({ name: "a", version: 3, ${fields} });`;
   writeFileSync(join(project, "app.ts"), [imports, code, declaration].join("\n"));
   return generateFiles(buildModule(project, "app.ts").description);
@@ -60,6 +61,14 @@ test("invalid declarations are rejected", () => {
   fails("", 'streams: [stream("b.events", s.json())]', /b\.events/);
   fails("", 'config: [config("c", s.json(), [null])]', /value c contains null/);
   fails("const big = new Uint8Array(5 << 20).fill(1); globalThis.big = big;", "", /exceeds the limit/);
+});
+
+test("chain ascends to the table's shape", () => {
+  const code = "const link = { up: (row) => row, down: (row) => row }, c = chain(1, s.json()).to(2, s.json(), link);";
+  const files = build(code, 'tables: [table("t", s.json(), { shape: 4, chain: c.to(4, s.json(), link) })]');
+  assert.match(files.get("manifest.toml") ?? "", /shape = 4\nchain = \[1, 2\]\n$/);
+  fails(code, 'tables: [table("t", s.json(), { chain: c })]', /ends at shape 2[^]*app\.ts:3/);
+  fails(`${code} c.to(2, s.json(), link);`, "", /cannot follow shape 2[^]*app\.ts:2/);
 });
 
 test("license comments are written beside the module", () => {

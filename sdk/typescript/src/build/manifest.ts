@@ -72,10 +72,11 @@ function commandSection(name: string, versions: Commands, files: Map<string, str
 }
 
 function manifest(app: Description, files: Map<string, string>): string {
-  const tables = app.tables.map(({ name, shape, converts, indexes }) => ({
+  const tables = app.tables.map(({ name, shape, converts, chain, indexes }) => ({
     name,
     shape: unless(shape === 1, shape),
     converts: unless(converts.length === 0, converts),
+    chain: unless(chain.length === 0, chain),
     indexes: new Sections(Object.entries(indexes).map(([name, index]) => ({ name, ...index }))),
   }));
   const streams = app.streams.map(({ name, eventVersion, downcasts = [] }) => {

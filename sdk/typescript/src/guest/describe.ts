@@ -1,7 +1,7 @@
 import type { Application, ExpectedDifference, Move } from "../application.js";
 import type { Cast } from "../handler.js";
 import { ANYTHING, type JsonSchema, type Schema } from "../schema.js";
-import type { Index } from "../table.js";
+import type { Conversion, Index } from "../table.js";
 
 interface Operation {
   name: string;
@@ -16,7 +16,14 @@ export interface Description {
   about: string;
   commands: (Operation & { version: number; internal: boolean; upcasts: Cast[] })[];
   queries: Operation[];
-  tables: { name: string; schema: JsonSchema; shape: number; converts: number[]; indexes: Record<string, Index> }[];
+  tables: {
+    name: string;
+    schema: JsonSchema;
+    shape: number;
+    converts: number[];
+    chain: number[];
+    indexes: Record<string, Index>;
+  }[];
   streams: { name: string; schema: JsonSchema; eventVersion?: number; downcasts?: Cast[] }[];
   config: { name: string; value: unknown }[];
   endpoints: string[];
@@ -36,6 +43,10 @@ function operation({
   return { name, payload: payload.toJSON(), reply: reply.toJSON() };
 }
 
+function shapesOf(conversions: readonly Conversion<unknown>[] = []): number[] {
+  return conversions.map(({ shape }) => shape);
+}
+
 export function describe(app: Required<Application>): Description {
   return {
     ...app,
@@ -44,8 +55,15 @@ export function describe(app: Required<Application>): Description {
       return { ...operation(command), version, internal, upcasts };
     }),
     queries: app.queries.map(operation),
-    tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], indexes = {} } }) => {
-      return { name, schema: schema.toJSON(), shape, converts: converts.map((other) => other.shape), indexes };
+    tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], chain, indexes = {} } }) => {
+      return {
+        name,
+        schema: schema.toJSON(),
+        shape,
+        converts: shapesOf(converts),
+        chain: shapesOf(chain?.links),
+        indexes,
+      };
     }),
     streams: app.streams.map(({ name, schema, options }) => ({ name, schema: schema.toJSON(), ...options })),
     config: app.config.map(({ name, schema, value }) => ({ name, value: ANYTHING.parse(schema.stringify(value)) })),

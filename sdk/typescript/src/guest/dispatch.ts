@@ -4,7 +4,8 @@ import { context } from "../context.js";
 import type { Handler } from "../handler.js";
 import { native, type Key } from "../native.js";
 import { Refusal } from "../refusal.js";
-import { ANYTHING } from "../schema.js";
+import { ANYTHING, type Schema } from "../schema.js";
+import type { Conversion, Table } from "../table.js";
 import { describe } from "./describe.js";
 import { wellFormed } from "./text.js";
 
@@ -21,12 +22,29 @@ function undeclared(code: string, what: string): never {
   throw new Refusal(code, `the manifest has ${what}, but the module does not: build the application again`);
 }
 
-function migrate(app: Required<Application>, name: string, from: number, to: number, key: Key): void {
-  const table = app.tables.find((candidate) => candidate.name === name);
-  const isUp = to === (table?.options.shape ?? 1);
-  const conversion = table?.options.converts?.find(({ shape }) => shape === (isUp ? from : to));
-  if (!table || !conversion) undeclared("unknown_migration", `a conversion of ${name} from shape ${from} to ${to}`);
-  const [source, target] = isUp ? [conversion.schema, table.schema] : [table.schema, conversion.schema];
+/** A conversion, with the shape and the schema of the documents that its `up` returns. */
+interface Step {
+  conversion: Conversion<unknown>;
+  later: { shape: number; schema: Schema<unknown> };
+}
+
+function stepsOf({ schema, options: { shape = 1, converts = [], chain } }: Table<unknown>): Step[] {
+  const [current, links] = [{ shape, schema }, chain?.links ?? []];
+  return [
+    ...converts.map((conversion) => ({ conversion, later: current })),
+    ...links.map((conversion, position) => ({ conversion, later: links[position + 1] ?? current })),
+  ];
+}
+
+function migrate(steps: Step[] | undefined, name: string, from: number, to: number, key: Key): void {
+  const { conversion, later } =
+    steps?.find(
+      ({ conversion: { shape }, later }) =>
+        (shape === from && later.shape === to) || (shape === to && later.shape === from),
+    ) ?? undeclared("unknown_migration", `a conversion of ${name} from shape ${from} to ${to}`);
+  const isUp = to === later.shape;
+  const source = isUp ? conversion.schema : later.schema;
+  const target = isUp ? later.schema : conversion.schema;
   const document = native.input(source.handle, rejectDocument);
   native.output(target.handle, isUp ? conversion.up(document, key) : conversion.down(document, key));
 }
@@ -40,6 +58,7 @@ export function serve(app: Required<Application>): void {
     commands.set(command.name, versions);
   }
   const queries = new Map(app.queries.map((query) => [query.name, query]));
+  const steps = new Map(app.tables.map((table) => [table.name, stepsOf(table)]));
   native.serve({
     // These two functions share no code, because a call costs time and one level of the limited call depth.
     apply(name, version) {
@@ -50,7 +69,7 @@ export function serve(app: Required<Application>): void {
       const query = queries.get(name) ?? undeclared("unknown_query", `the query ${name}`);
       native.output(query.reply.handle, query.run(context, native.input(query.payload.handle, refusePayload)));
     },
-    migrate: (table, from, to, key) => migrate(app, table, from, to, key),
+    migrate: (table, from, to, key) => migrate(steps.get(table), table, from, to, key),
     describe: () => native.output(ANYTHING.handle, describe(app)),
     refuse(exception) {
       if (!(exception instanceof Refusal)) return false;

@@ -63,6 +63,18 @@ function build(project: string, entry: string): { module: CompiledModule; app: D
   return known;
 }
 
+/** Returns the shapes after `from` on the way along a table's chain, or `undefined` if the chain does not apply. */
+function route(
+  { shape, converts, chain }: Description["tables"][number],
+  from: number,
+  to: number,
+): number[] | undefined {
+  if ((to === shape && converts.includes(from)) || (from === shape && converts.includes(to))) return undefined;
+  const shapes = from < to ? [...chain, shape] : [...chain, shape].reverse();
+  const [start, end] = [shapes.indexOf(from), shapes.indexOf(to)];
+  return start < 0 || end < 0 ? undefined : shapes.slice(start + 1, end + 1);
+}
+
 /**
  * Builds the application's module, and runs it against in-memory tables. The handlers therefore run in the same
  * interpreter as on a node, but without the limits on fuel and call depth.
@@ -134,16 +146,25 @@ export class MemoryHost {
     return events.map(({ key, value }) => ({ key: key?.toString() ?? null, event: decode(stream.schema, value) }));
   }
 
-  /** Converts every row of a table from one shape to another. */
+  /** Converts every row of a table from one shape to another. Unlike a node, it does not keep remainders. */
   migrate(table: Table<unknown>, from: number, to: number): void {
+    const declared = this.#app.tables.find(({ name }) => name === table.name);
     this.#at(this.timeMs, true, () => {
-      const head = [...withLength(Buffer.from(table.name), 2), littleEndian(from, 2), littleEndian(to, 2)];
-      for (const { key, document } of this.#store.rows(table.name)) {
-        const expiry = this.#store.get(expiryOf(table.name), key);
-        this.#store.set(table.name, key, this.#call("migrate", Buffer.concat([...head, ...withLength(key), document])));
-        this.#store.set(expiryOf(table.name), key, expiry);
+      let shape = from;
+      for (const next of (declared && route(declared, from, to)) ?? [to]) {
+        this.#convert(table, shape, next);
+        shape = next;
       }
     });
+  }
+
+  #convert(table: Table<unknown>, from: number, to: number): void {
+    const head = [...withLength(Buffer.from(table.name), 2), littleEndian(from, 2), littleEndian(to, 2)];
+    for (const { key, document } of this.#store.rows(table.name)) {
+      const expiry = this.#store.get(expiryOf(table.name), key);
+      this.#store.set(table.name, key, this.#call("migrate", Buffer.concat([...head, ...withLength(key), document])));
+      this.#store.set(expiryOf(table.name), key, expiry);
+    }
   }
 
   /** Uploads a blob, and returns its reference. */
