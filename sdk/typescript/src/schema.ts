@@ -18,7 +18,7 @@ type ObjectOf<F extends Fields> = Merged<
 /** Returns a description of the problem, or an array that contains the value to use. */
 type Refinement = (value: never, isWritten: boolean) => string | [unknown];
 
-type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes">>;
+type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes" | "isOpaque">>;
 
 /** A schema of another library, such as Zod. See https://standardschema.dev. */
 interface StandardSchema<T> {
@@ -40,20 +40,27 @@ export class Schema<T> {
   readonly isOptional: boolean;
   /** Whether the values are raw bytes instead of JSON. */
   readonly isBytes: boolean;
+  /** Whether the schema contains one of a library that does not provide JSON Schemas. */
+  readonly isOpaque: boolean;
   /** Returns the JSON Schema. */
   readonly toJSON: () => JsonSchema;
 
   /** @internal */
-  constructor(handle: number, toJSON: () => JsonSchema, { isOptional = false, isBytes = false }: Traits = {}) {
+  constructor(
+    handle: number,
+    toJSON: () => JsonSchema,
+    { isOptional = false, isBytes = false, isOpaque = false }: Traits = {},
+  ) {
     this.handle = handle;
     this.toJSON = toJSON;
     this.isOptional = isOptional;
     this.isBytes = isBytes;
+    this.isOpaque = isOpaque;
   }
 
   /** Allows a field to be absent, or a payload to be empty. */
   optional(): Schema<T | undefined> {
-    return new Schema(define("optional", [this]), this.toJSON, { isOptional: true, isBytes: this.isBytes });
+    return new Schema(define("optional", [this]), this.toJSON, { ...this, isOptional: true });
   }
 
   /** Allows `null`. */
@@ -100,6 +107,10 @@ function define(
   }
   const handles = inner.map((schema) => schema.handle);
   return native.define(KINDS.indexOf(kind), handles, values, extra);
+}
+
+function containing(...inner: Schema<unknown>[]): Traits {
+  return { isOpaque: inner.some(({ isOpaque }) => isOpaque) };
 }
 
 function refined<T>(inner: Schema<unknown>, refinement: Refinement, toJSON: () => JsonSchema): Schema<T> {
@@ -201,27 +212,31 @@ export const s = {
   literal: <const V extends string | number | boolean | null>(value: V): Schema<V> => oneOf([value]),
 
   array<T>(items: Schema<T>, options?: { minItems?: number; maxItems?: number }): Schema<T[]> {
-    const array = new Schema<T[]>(define("array", [items]), () => ({ type: "array", items: nested(items, "items") }));
+    const toJSON = () => ({ type: "array", items: nested(items, "items") });
+    const array = new Schema<T[]>(define("array", [items]), toJSON, containing(items));
     return constrained(array, options, ({ length }) => outside(length, options?.minItems, options?.maxItems, " items"));
   },
 
   /** An object with arbitrary field names. */
   record<T>(values: Schema<T>): Schema<Record<string, T>> {
-    return new Schema(define("record", [values]), () => ({
+    const toJSON = () => ({
       type: "object",
       additionalProperties: nested(values, "additionalProperties"),
-    }));
+    });
+    return new Schema(define("record", [values]), toJSON, containing(values));
   },
 
   /** An object. Only the declared fields are read and written, in the order of their declaration. */
   object<F extends Fields>(fields: F): Schema<ObjectOf<F>> {
-    return new Schema(define("object", Object.values(fields), Object.keys(fields)), () => ({
+    const toJSON = () => ({
       type: "object",
       properties: Object.fromEntries(
         Object.entries(fields).map(([name, field]) => [name, nested(field, "properties", name)]),
       ),
       required: Object.keys(fields).filter((name) => !fields[name]?.isOptional),
-    }));
+    });
+    const inner = Object.values(fields);
+    return new Schema(define("object", inner, Object.keys(fields)), toJSON, containing(...inner));
   },
 
   /** The first alternative that matches. Give alternatives that are objects a literal field to tell them apart. */
@@ -230,7 +245,7 @@ export const s = {
       anyOf: alternatives.map((alternative, position) => nested(alternative, "anyOf", `${position}`)),
     });
     const isOptional = alternatives.some((alternative) => alternative.isOptional);
-    return new Schema(define("union", alternatives), toJSON, { isOptional });
+    return new Schema(define("union", alternatives), toJSON, { ...containing(...alternatives), isOptional });
   },
 
   json: (): Schema<Json> => JSON_VALUE,
@@ -253,7 +268,10 @@ export const s = {
     const refinement = (value: unknown, isWritten: boolean) =>
       isWritten ? readBack(value, validate) : validate(value);
     const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
-    return new Schema(define("standard", [inner], [], refinement), toJSON, inner);
+    return new Schema(define("standard", [inner], [], refinement), toJSON, {
+      ...inner,
+      isOpaque: !standard.jsonSchema,
+    });
   },
 };
 

@@ -101,6 +101,35 @@ test("references are resolved in their own schema", () => {
   assert.match(files.get("manifest.toml") ?? "", /"\$ref" = "#\/properties\/context\/additionalProperties\/anyOf\/1"/);
 });
 
+test("row schema describes stored rows", () => {
+  const files = build(
+    'import * as z from "zod"; const Row = z.object({ name: z.string().transform((n) => n.trim()), n: z.number().default(1) });',
+    'tables: [table("t", s.standard(Row))]',
+  );
+  assert.deepEqual(JSON.parse(files.get("schemas/tables/t.json") ?? ""), {
+    type: "object",
+    properties: { name: { type: "string" }, n: { type: "number", default: 1 } },
+    required: ["name"],
+  });
+});
+
+test("free-form and inexpressible rows have no schema", () => {
+  const schemas = [
+    "s.json()",
+    's.bytes().describe("An image")',
+    "s.string().optional()",
+    "s.object({ at: s.standard(z.coerce.date()) })",
+    "s.object({ a: s.array(s.record(s.union(s.string(), opaque.nullable())), { maxItems: 1 }).optional() })",
+    's.string().describe("x".repeat(64 << 10))',
+  ];
+  const files = build(
+    'import * as z from "zod"; const opaque = s.standard({ "~standard": { validate: (value) => ({ value }) } });',
+    `tables: [${schemas.map((schema, number) => `table("t${number}", ${schema})`).join()}]`,
+  );
+  assert.deepEqual([...files.keys()], ["client-schemas.json", "manifest.toml"]);
+  assert.doesNotMatch(files.get("manifest.toml") ?? "", /schema/);
+});
+
 test("manifest omits what is unused", () => {
   assert.equal(build("").get("manifest.toml"), `${GENERATED}application = "a"\nversion = 3\nmodule = "a.wasm"\n`);
 });
@@ -143,6 +172,7 @@ test("declarations become the manifest", () => {
     schema = { type = "object", properties = { context = { type = "string" } } }
     [[tables]]
     name = "t"
+    schema = "schemas/tables/t.json"
     [[tables.indexes]]
     name = "i"
     fields = ["f"]

@@ -1,7 +1,7 @@
 // The fixture on a real node: batching, the meter's limits, and the host's side of each feature.
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 
 import { parseJson, stringifyJson } from "../src/build/json.js";
@@ -24,8 +24,10 @@ const built = buildModule(import.meta.dirname, "fixture/app.ts");
 /** Writes the package. All versions have the same module, so the node compiles it only once. */
 function writePackage(changes: Partial<typeof built.description>): string {
   writeFileSync(join(cluster.directory, "fixture.wasm"), built.module);
-  for (const [name, text] of generateFiles({ ...built.description, ...changes }))
+  for (const [name, text] of generateFiles({ ...built.description, ...changes })) {
+    mkdirSync(dirname(join(cluster.directory, name)), { recursive: true });
     writeFileSync(join(cluster.directory, name), text);
+  }
   return cluster.directory;
 }
 

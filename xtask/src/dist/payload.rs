@@ -64,7 +64,7 @@ pub fn stage(release: &Release, binary: &Path, notices: &Notices) -> anyhow::Res
     copy(&root.join("CHANGELOG.md"), &documentation.join("CHANGELOG.md"))?;
     copy(&root.join("deploy/systemd/seachange.service"), &payload.join(UNIT))?;
     stage_examples(&root.join("apps"), &payload.join(EXAMPLES))?;
-    for file in ["manifest.toml", "ledger.wasm"] {
+    for file in ["manifest.toml", "ledger.wasm", "schemas/tables/accounts.json"] {
         let example = payload.join(EXAMPLES).join("ledger-typescript");
         copy(
             &root.join("sdk/typescript/examples/ledger").join(file),

@@ -1,6 +1,6 @@
 // Builds the application in the current directory. Usage: tsx main.ts [ENTRY_FILE [OUTPUT_DIRECTORY]]
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 
 import { BuildError } from "./error.js";
 import { GENERATED, generateFiles } from "./manifest.js";
@@ -18,7 +18,10 @@ function build(entry = DEFAULT_ENTRY, directory = "."): void {
   for (const line of log) console.log(line);
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, `${description.name}.wasm`), module);
-  for (const [name, text] of files) writeFileSync(join(directory, name), text);
+  for (const [name, text] of files) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text);
+  }
   const licenseFile = join(directory, `${description.name}.LEGAL.txt`);
   if (licenses) writeFileSync(licenseFile, licenses);
   else rmSync(licenseFile, { force: true });

@@ -8,6 +8,9 @@ import { fitsToml, Sections, toToml } from "./toml.js";
 /** The first line of a generated manifest. */
 export const GENERATED = "# Generated from the application's declarations. The next build replaces this file.\n";
 
+/** The size of the largest schema file that the CLI reads. */
+const SCHEMA_BYTES_MAX = 64 << 10;
+
 type Commands = Description["commands"];
 
 function unless<T>(isDefault: boolean, value: T): T | undefined {
@@ -71,12 +74,22 @@ function commandSection(name: string, versions: Commands, files: Map<string, str
   };
 }
 
+/** Adds a table's schema to `files`, and returns its path. Omits a schema that accepts any row, or is too large. */
+function addRowSchema(table: string, schema: JsonSchema, files: Map<string, string>): string | undefined {
+  const [path, text] = [`schemas/tables/${table}.json`, `${stringifyJson(schema, 2)}\n`];
+  const isFreeForm = Object.keys(schema).every((keyword) => keyword === "description");
+  if (isFreeForm || Buffer.byteLength(text) > SCHEMA_BYTES_MAX) return undefined;
+  files.set(path, text);
+  return path;
+}
+
 function manifest(app: Description, files: Map<string, string>): string {
-  const tables = app.tables.map(({ name, shape, converts, chain, indexes }) => ({
+  const tables = app.tables.map(({ name, shape, converts, chain, schema, describesRows, indexes }) => ({
     name,
     shape: unless(shape === 1, shape),
     converts: unless(converts.length === 0, converts),
     chain: unless(chain.length === 0, chain),
+    schema: describesRows ? addRowSchema(name, schema, files) : undefined,
     indexes: new Sections(Object.entries(indexes).map(([name, index]) => ({ name, ...index }))),
   }));
   const streams = app.streams.map(({ name, eventVersion, downcasts = [] }) => {
@@ -125,7 +138,7 @@ function clientSchemas(app: Description): object {
   };
 }
 
-/** Returns the manifest and the schema files, by name. Throws a `BuildError` if a declaration is invalid. */
+/** Returns the manifest and the schema files, by relative path. Throws a `BuildError` if a declaration is invalid. */
 export function generateFiles(app: Description): Map<string, string> {
   check(app);
   const files = new Map<string, string>();

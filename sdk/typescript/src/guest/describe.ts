@@ -19,6 +19,8 @@ export interface Description {
   tables: {
     name: string;
     schema: JsonSchema;
+    /** Whether `schema` describes every part of every row. */
+    describesRows: boolean;
     shape: number;
     converts: number[];
     chain: number[];
@@ -43,6 +45,20 @@ function operation({
   return { name, payload: payload.toJSON(), reply: reply.toJSON() };
 }
 
+/**
+ * Describes the stored rows that a schema can read. For a Standard Schema, these are its inputs: a stored row may lack
+ * a field that has a default, and may have fields of another version.
+ */
+function rowSchema(schema: Schema<unknown>): { schema: JsonSchema; describesRows: boolean } {
+  try {
+    // With an optional schema, a row can be empty, which is not JSON.
+    return { schema: schema.toJSON(), describesRows: !schema.isOpaque && !schema.isOptional };
+  } catch {
+    // A library throws for a type that JSON Schema cannot express.
+    return { schema: {}, describesRows: false };
+  }
+}
+
 function shapesOf(conversions: readonly Conversion<unknown>[] = []): number[] {
   return conversions.map(({ shape }) => shape);
 }
@@ -58,7 +74,7 @@ export function describe(app: Required<Application>): Description {
     tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], chain, indexes = {} } }) => {
       return {
         name,
-        schema: schema.toJSON(),
+        ...rowSchema(schema),
         shape,
         converts: shapesOf(converts),
         chain: shapesOf(chain?.links),

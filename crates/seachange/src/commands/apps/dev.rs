@@ -122,10 +122,9 @@ impl Arguments {
         let now = sources(&self.directory, seen);
         for built in module.iter().map(String::as_str).chain(outputs.iter().copied()) {
             let path = self.directory.join(built);
-            match now.get(&path) {
-                Some(source) => drop(seen.insert(path, *source)),
-                None => drop(seen.remove(&path)),
-            }
+            seen.retain(|file, _| !file.starts_with(&path));
+            let written = now.iter().filter(|(file, _)| file.starts_with(&path));
+            seen.extend(written.map(|(file, source)| (file.clone(), *source)));
         }
     }
 

@@ -39,11 +39,16 @@ impl Language {
         })
     }
 
-    /// Returns the names of the files, besides the module, that a build writes in the project's directory.
+    /// Returns the files and directories, besides the module, that a build writes in the project's directory.
     pub fn build_outputs(self) -> &'static [&'static str] {
         match self {
             Language::Rust => &["Cargo.lock"],
-            Language::Typescript => &["package-lock.json", "manifest.toml", "client-schemas.json"],
+            Language::Typescript => &[
+                "package-lock.json",
+                "manifest.toml",
+                "client-schemas.json",
+                "schemas/tables",
+            ],
         }
     }
 
