@@ -44,7 +44,7 @@ export class Chain<T> {
   }
 
   /** Returns a chain with one more shape. `up` converts to that shape from the previous one, and `down` back. */
-  to<Next>(shape: number, schema: Schema<Next>, link: Link<T, NoInfer<Next>>): Chain<Next> {
+  to<Next>(shape: number, schema: Schema<Next>, link: NoInfer<Link<T, Next>>): Chain<Next> {
     if (shape <= this.shape) {
       throw new RangeError(`Shape ${shape} cannot follow shape ${this.shape} in a chain. Use a higher number.`);
     }
