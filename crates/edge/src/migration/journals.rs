@@ -37,7 +37,7 @@ pub(crate) async fn list(api: Api) -> Result<Json<JournalList>, ApiError> {
         record.has_digests = !journal.needs_backfill;
         list.journals.push(record);
     }
-    list.omitted_remainders = remainders::omitted(&api, &catalog).await?;
+    list.remainders = remainders::counts(&api, &catalog).await?;
     Ok(Json(list))
 }
 

@@ -1,21 +1,22 @@
-//! Counts the remainders that stay behind in a migration.
+//! Counts the remainders that are not part of the rows that a migration copies.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use client::wire::OmittedRemainders;
+use client::wire::RemainderCounts;
 use machine::remainders::{Purpose, Request};
 use machine::{Catalog, Consistency, Read, ReadValue};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
 
-/// Returns the tables that have values of reverted versions or displaced values, according to this node's state.
-pub(super) async fn omitted(api: &Api, catalog: &Catalog) -> Result<Vec<OmittedRemainders>, ApiError> {
+/// Returns the tables that may have values of reverted versions or displaced values in this node's state.
+pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<RemainderCounts>, ApiError> {
     let mut tables = Vec::new();
     for name in catalog.applications.keys() {
-        if catalog.stores(name).is_empty() || catalog.active_version(name).is_none() {
+        let stores = catalog.stores(name);
+        let Some(active) = catalog.active_version(name).filter(|_| !stores.is_empty()) else {
             continue;
-        }
+        };
         let read = Read::Remainders {
             application: name.clone(),
             request: Request::Summary,
@@ -23,16 +24,25 @@ pub(super) async fn omitted(api: &Api, catalog: &Catalog) -> Result<Vec<OmittedR
         let ReadValue::Remainders(page) = api.read(read, Consistency::Stale).await?.value else {
             return Err(codes::wrong_value());
         };
-        let mut counts = BTreeMap::<String, u64>::new();
-        for store in page.stores {
-            if matches!(store.purpose, Purpose::Reverted | Purpose::Displaced) {
-                *counts.entry(store.table).or_default() += store.totals.records;
+        for table in stores.iter().map(|store| &store.table).collect::<BTreeSet<_>>() {
+            let mut record = RemainderCounts::default();
+            (record.application, record.table) = (name.clone(), table.clone());
+            record.shape = active.manifest.table(table).map(|spec| spec.shape.0);
+            record.converting = catalog.has_unconverted_remainders(name, table);
+            for summary in page.stores.iter().filter(|summary| summary.table == *table) {
+                let sent = match summary.purpose {
+                    Purpose::Reverted => &mut record.reverted,
+                    Purpose::Displaced => &mut record.displaced,
+                    Purpose::Active | Purpose::Previous => continue,
+                };
+                if catalog.sent_stores(name, table).any(|store| store.id == summary.store) {
+                    *sent += summary.totals.records;
+                }
+                record.count += summary.totals.records;
             }
-        }
-        for (table, count) in counts {
-            let mut record = OmittedRemainders::default();
-            (record.application, record.table, record.count) = (name.clone(), table, count);
-            tables.push(record);
+            if record.count > 0 || record.converting {
+                tables.push(record);
+            }
         }
     }
     Ok(tables)

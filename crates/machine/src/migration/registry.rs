@@ -138,6 +138,7 @@ kinds! {
     PendingTimers "pending timers" => CLIENT_STATE;
     FailedTimers "failed timers" => CLIENT_STATE;
     Calls "pending and failed calls" => CLIENT_STATE;
+    Remainders "remainders" => CLIENT_STATE;
     Sessions "sessions" => CLIENT_STATE;
     Roles "roles" => CLIENT_STATE;
     Tokens "tokens" => CLIENT_STATE;
@@ -147,7 +148,6 @@ kinds! {
     Indexes "secondary indexes" => Treatment::Local("the target builds them from its rows");
     Feeds "table feeds" => Treatment::Local("their cursors refer to one cluster's log");
     RetainedTables "retained tables and removed applications" => Treatment::Local("no active version can read them");
-    Remainders "remainders" => Treatment::Local("the rows include only the values that the active version reads");
     Changes "changes and their history" => Treatment::Local("they refer to one cluster's log and members");
     Members "members and level" => Treatment::Local("each cluster has its own nodes");
     Tls "TLS settings" => Treatment::Local("each cluster has its own certificates");
@@ -275,7 +275,8 @@ mod tests {
     #[test]
     fn reference_lists_every_kind() {
         let page = include_str!("../../../../docs/reference/migrated-state.md");
-        let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+        let overview = page.lines().take_while(|line| !line.starts_with("## "));
+        let rows: Vec<&str> = overview.filter(|line| line.starts_with("| ")).skip(1).collect();
         assert_eq!(rows.len(), StateKind::ALL.len());
         for (row, kind) in rows.into_iter().zip(StateKind::ALL) {
             assert!(row.starts_with(&format!("| {} |", kind.name())), "{kind:?}: {row}");

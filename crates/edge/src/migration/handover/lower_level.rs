@@ -75,11 +75,16 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
 
 /// Describes the first remainders that stay behind. Release 0.3.0 would not ask the operator to accept their loss.
 async fn omitted_remainders(api: &Api) -> Result<Option<String>, SubmitError> {
-    let tables = remainders::omitted(api, &api.cluster.catalog()).await;
+    let tables = remainders::counts(api, &api.cluster.catalog()).await;
     let tables = tables.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
-    Ok(tables
-        .first()
-        .map(|it| format!("the remainders of {}.{}. Purge them", it.application, it.table)))
+    Ok(tables.first().map(|it| {
+        let when = if it.converting {
+            " once the table's rows are converted"
+        } else {
+            ""
+        };
+        format!("the remainders of {}.{}. Purge them{when}", it.application, it.table)
+    }))
 }
 
 fn calls(api: &Api) -> Option<String> {

@@ -1,4 +1,5 @@
-//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens, roles and calls.
+//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens, roles,
+//! calls and remainders.
 //!
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
 //! source has handed over.
@@ -17,10 +18,11 @@ use crate::state::machine::{Machine, World};
 use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;
 use crate::tables::model::timers::{self, TIMER_TABLE, key_of};
+use crate::tables::remainders::{CLIENT_STATE_PREFIX as REMAINDERS, transfer};
 use crate::tables::timers::{has_failed, with_failure};
 use crate::{
     Access, Catalog, ClientStateRow, ClusterId, Consumer, Consumers, Feature, Offset, Row, SessionId, StateError,
-    StateRead, Stop, limits, record,
+    StateRead, Stop, Takeover, limits, record,
 };
 
 /// The key prefix of a session. The session's id follows.
@@ -77,11 +79,25 @@ impl Machine {
         after: &[u8],
         state: &dyn StateRead,
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
+        match after.split_first() {
+            Some((&KAFKA, rest)) => self.export_kafka_state(rest, state),
+            Some((&REMAINDERS, _)) => {
+                let mut page = Page::default();
+                let more = transfer::export(&self.catalog, state, after, &mut |key, value| page.add(key, || value))?;
+                Ok((page.rows, more))
+            }
+            _ => self.export_common_state(after, state),
+        }
+    }
+
+    /// Returns a page of the state that every target receives.
+    fn export_common_state(
+        &self,
+        after: &[u8],
+        state: &dyn StateRead,
+    ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         let mut page = Page::default();
         let (kind, rest) = after.split_first().unwrap_or((&0, &[]));
-        if *kind == KAFKA {
-            return self.export_kafka_state(rest, state);
-        }
         if let Some(offset) = index_offset::row(&self.catalog, after) {
             page.add(OFFSET_KEY.to_vec(), || offset);
         }
@@ -143,12 +159,12 @@ impl Machine {
         Ok((page.rows, more))
     }
 
-    /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. If `returns` is
-    /// set, this cluster's own sessions are outdated and will be deleted, so they cannot conflict.
+    /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. In a reverse
+    /// takeover, this cluster's own sessions are outdated and will be deleted, so they cannot conflict.
     pub(super) fn stage_client_state(
         &mut self,
         rows: &[ClientStateRow],
-        returns: bool,
+        takeover: &Takeover,
         world: &mut World<'_>,
     ) -> Result<Result<(), String>, Stop> {
         for row in rows {
@@ -157,12 +173,18 @@ impl Machine {
                 continue;
             }
             let known = match row.key.split_first() {
-                Some((&SESSION, id)) if !returns => {
+                Some((&SESSION, id)) if !takeover.is_reverse() => {
                     let id = id.try_into().map(u64::from_be_bytes).unwrap_or_default();
                     self.sessions.has(SessionId(id)).then_some(id)
                 }
                 Some((&(SESSION | CONSUMER | TIMER | ACCESS), _)) => None,
                 Some((&KAFKA, _)) if self.catalog.has(Feature::VerifiedMigrations) => None,
+                Some((&REMAINDERS, _)) if self.catalog.has(Feature::Remainders) => {
+                    if let Some(reason) = transfer::obstacle(takeover, row) {
+                        return Ok(Err(reason));
+                    }
+                    None
+                }
                 _ => {
                     let reason =
                         "the source cluster has client state that this release does not support: upgrade this cluster";
@@ -209,7 +231,8 @@ impl Machine {
     }
 
     /// Activates a batch of the staged state. Returns `false` if some remains.
-    pub(super) fn activate_staged(&mut self, returns: bool, world: &mut World<'_>) -> Result<bool, Stop> {
+    pub(super) fn activate_staged(&mut self, takeover: &Takeover, world: &mut World<'_>) -> Result<bool, Stop> {
+        let returns = takeover.is_reverse();
         let (rows, all) = self.staged_rows(limits::PURGE_ROWS_MAX, world)?;
         for row in &rows {
             match row.key.split_first() {
@@ -220,6 +243,7 @@ impl Machine {
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
                 Some((&KAFKA, key)) => self.adopt_kafka_state(key, &row.value, returns, world)?,
+                Some((&REMAINDERS, _)) => self.adopt_remainder(takeover, row, world)?,
                 Some((&ACCESS, _)) => {
                     // An undecodable access state grants nothing.
                     if let Ok(access) = Access::from_bytes(&row.value) {

@@ -205,7 +205,7 @@ impl Machine {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
-                if let Err(why) = self.stage_client_state(&rows, takeover.is_reverse(), world)? {
+                if let Err(why) = self.stage_client_state(&rows, takeover, world)? {
                     return Ok(refused("takeover_invalid", why));
                 }
                 index_offset::record(self.catalog_mut(), takeover.plan.cluster, &rows, index);
@@ -272,7 +272,7 @@ impl Machine {
         if is_news && let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
             (takeover.decided, takeover.cleared) = (true, cleared);
         }
-        if cleared && self.activate_staged(takeover.is_reverse(), world)? {
+        if cleared && self.activate_staged(takeover, world)? {
             self.open(id, takeover, forced, index);
         }
         Ok(())

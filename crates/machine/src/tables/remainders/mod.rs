@@ -6,8 +6,10 @@
 mod listing;
 mod removal;
 pub(crate) mod stores;
+pub(crate) mod transfer;
 
 pub use super::model::remainders::listing::{Page, Purpose, Request, Summary, Value};
 pub use super::model::remainders::rows::Totals;
 pub use super::model::remainders::{Contents, PurgeRemainders, Store};
 pub(crate) use listing::serve;
+pub use transfer::CLIENT_STATE_PREFIX;

@@ -173,7 +173,7 @@ impl TakeoverDriver {
         let mut page = ClientStatePage::from_bytes(&source.client_state_page(after).await?).map_err(|error| {
             StepError::Refused(format!("cannot decode the client state that the source sent: {error}"))
         })?;
-        crate::migration::topics::add_kafka_state(catalog, source, after, &mut page).await?;
+        super::client_state::add_optional_state(catalog, source, after, &mut page).await?;
         catalog.reset_unreplicated_consumers(takeover.plan.cluster, &self.watch.state.consumers(), &mut page.rows);
         Ok(page)
     }

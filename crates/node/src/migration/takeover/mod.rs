@@ -3,6 +3,7 @@
 //! can resume it.
 
 pub(crate) mod assessment;
+mod client_state;
 mod expiry;
 mod fenced;
 mod revocations;

@@ -1,7 +1,6 @@
 //! Copies the plain Kafka topics of another cluster. In each round, the leader compares a page of the source with its
 //! own topics and proposes the difference, so a new leader needs no saved position.
 
-mod client_state;
 mod reverse;
 
 use std::sync::Arc;
@@ -18,7 +17,6 @@ use machine::{Body, Catalog, ChangeId, Commands, ControlMigration, Decision, Ind
 use store::streams::batch;
 use tracing::{debug, info, warn};
 
-pub(crate) use self::client_state::add_kafka_state;
 use super::Error;
 use super::copy::Lags;
 use super::remote::observer;

@@ -13,22 +13,31 @@ pub struct JournalList {
     pub history: u64,
     /// The journals, ordered by application.
     pub journals: Vec<JournalRecord>,
-    /// The remainders that a migration or an export omits, for all active applications.
+    /// The remainders that are not part of the copied rows, for all active applications.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub omitted_remainders: Vec<OmittedRemainders>,
+    pub remainders: Vec<RemainderCounts>,
 }
 
 /// The values of reverted versions and the displaced values of one table.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
-pub struct OmittedRemainders {
+pub struct RemainderCounts {
     /// The application's name.
     pub application: String,
     /// The table's name.
     pub table: String,
     /// The number of rows with values of a reverted version, plus the number of displaced values.
     pub count: u64,
+    /// The rows in `count` whose values a cutover can transfer if the target also uses `shape`.
+    pub reverted: u64,
+    /// The displaced values in `count` that a cutover can transfer.
+    pub displaced: u64,
+    /// The table's shape, if the active version declares the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<u16>,
+    /// Whether the counts are incomplete, because rows are still being converted after a revert.
+    pub converting: bool,
 }
 
 /// The journal of one application, which records its changes for the clusters that migrate it.

@@ -4,6 +4,7 @@ mod layouts;
 mod moves;
 mod property;
 mod shapes;
+mod transfer;
 
 use std::rc::Rc;
 

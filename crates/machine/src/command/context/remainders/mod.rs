@@ -94,7 +94,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Writes or deletes a record, and updates the store's totals.
-    pub(super) fn put_record<T: Record>(
+    pub(crate) fn put_record<T: Record>(
         &mut self,
         store: &Store,
         key: &[u8],

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{OmittedRemainders, RowsParameters, StreamRecord};
+use client::wire::{RemainderCounts, RowsParameters, StreamRecord};
 use client::{Admin, Error};
 use futures::{StreamExt, TryStreamExt};
 use machine::kafka::is_partition;
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{AUDIT_STREAM, DOCUMENTS, Feature};
+use machine::{AUDIT_STREAM, DOCUMENTS, Feature, Shape};
 
 use super::{Assessment, Inventory, TABLE, TOPIC};
 use crate::limits::TAKEOVER_CONCURRENT_READS;
@@ -23,8 +23,18 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         }
     }
     findings.extend(source.streams.iter().filter_map(|record| stream(assessment, record)));
-    let can_accept = assessment.catalog.has(Feature::Remainders);
-    findings.extend(source.remainders.iter().map(|it| remainders(it, can_accept)));
+    let Assessment { catalog, plan, .. } = assessment;
+    let can_accept = catalog.has(Feature::Remainders);
+    for counts in &source.remainders {
+        let shape = catalog.shape_for_remainders(plan.cluster, &counts.application, &counts.table);
+        findings.extend(remainders(counts, shape, can_accept));
+        findings.extend(unconverted(counts).map(|mut finding| {
+            if can_accept && assessment.excludes(&finding.name) {
+                finding.status = FindingStatus::Accepted;
+            }
+            finding
+        }));
+    }
     for name in source.topics.iter().map(|topic| &topic.name) {
         if !assessment.catalog.follows_topic(assessment.plan.cluster, name) {
             let message = format!(
@@ -97,11 +107,34 @@ fn table(assessment: Assessment<'_>, application: &str, table: &str) -> Option<F
     Some(Finding::new(TABLE, FindingStatus::Loss, name, message))
 }
 
-/// Reports a table's remainders. The source does not hand over to a cluster whose level predates them.
-fn remainders(omitted: &OmittedRemainders, can_accept: bool) -> Finding {
-    let (table, count) = (format!("{}.{}", omitted.application, omitted.table), omitted.count);
+/// Reports a table whose rows may hold values of a reverted version that the source cannot send yet.
+fn unconverted(counts: &RemainderCounts) -> Option<Finding> {
+    let (application, table) = (&counts.application, &counts.table);
+    counts.converting.then(|| {
+        let message = format!(
+            "the source has not finished converting table {application}.{table}, whose rows may hold values of a \
+             reverted version (seachange app convert {application})"
+        );
+        let name = format!("{application}.{table}:remainders");
+        Finding::new("unconverted_remainders", FindingStatus::Waiting, name, message)
+    })
+}
+
+/// Reports the remainders that stay behind, given the shape in which this cluster adopts them. The source does not hand
+/// over to a cluster whose level predates them.
+fn remainders(counts: &RemainderCounts, shape: Result<Shape, &str>, can_accept: bool) -> Option<Finding> {
+    let (adopted, reason) = match shape {
+        Err(reason) => (0, reason),
+        Ok(shape) if counts.shape != Some(shape.0) => (counts.displaced, "the target uses another shape"),
+        Ok(_) => (
+            counts.displaced.saturating_add(counts.reverted),
+            "they belong to a reverted move or a retained table",
+        ),
+    };
+    let count = counts.count.checked_sub(adopted).filter(|count| *count > 0)?;
+    let table = format!("{}.{}", counts.application, counts.table);
     let message =
-        format!("no migration copies the reverted or displaced values of table {table} (remainders: {count})");
+        format!("reverted or displaced values of table {table} stay behind, because {reason} (remainders: {count})");
     let finding = if can_accept {
         Finding::new(
             "remainders",
@@ -110,10 +143,10 @@ fn remainders(omitted: &OmittedRemainders, can_accept: bool) -> Finding {
             message,
         )
     } else {
-        let message = format!("{message}: purge them, or raise the destination's level and accept the loss");
+        let message = format!("{message}: purge them, or raise the destination's level");
         Finding::new("remainders", FindingStatus::Blocked, "", message)
     };
-    finding.with_count(count)
+    Some(finding.with_count(count))
 }
 
 fn stream(assessment: Assessment<'_>, stream: &StreamRecord) -> Option<Finding> {
@@ -145,12 +178,33 @@ mod tests {
 
     #[test]
     fn remainders_require_acceptance() {
-        let mut omitted = OmittedRemainders::default();
+        let mut omitted = RemainderCounts::default();
         (omitted.application, omitted.table, omitted.count) = ("shop".into(), "orders".into(), 2);
         for (can_accept, status) in [(true, FindingStatus::Loss), (false, FindingStatus::Blocked)] {
-            let finding = remainders(&omitted, can_accept);
+            let finding = remainders(&omitted, Err("it is mapped"), can_accept).unwrap();
             assert_eq!((finding.status, finding.count), (status, Some(2)));
             assert_eq!(accepts("shop.orders:remainders", &finding), can_accept);
         }
+    }
+
+    #[test]
+    fn transferred_remainders_are_not_reported() {
+        let mut counts = RemainderCounts::default();
+        (counts.reverted, counts.displaced, counts.shape) = (2, 1, Some(1));
+        for (count, shape, lost) in [(3, 1, None), (3, 2, Some(2)), (7, 1, Some(4))] {
+            counts.count = count;
+            assert_eq!(
+                remainders(&counts, Ok(Shape(shape)), true).and_then(|it| it.count),
+                lost
+            );
+        }
+    }
+
+    #[test]
+    fn takeover_waits_for_the_conversion() {
+        let mut counts = RemainderCounts::default();
+        assert_eq!(unconverted(&counts), None);
+        counts.converting = true;
+        assert_eq!(unconverted(&counts).unwrap().status, FindingStatus::Waiting);
     }
 }

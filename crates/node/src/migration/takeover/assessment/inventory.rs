@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::wire::{
-    ApplicationInfo, Code, JournalRecord, OmittedRemainders, StreamList, StreamRecord, TopicRecord, VersionInfo,
+    ApplicationInfo, Code, JournalRecord, RemainderCounts, StreamList, StreamRecord, TopicRecord, VersionInfo,
 };
 use client::{Admin, Error};
 use machine::{Index, TRANSFORM};
@@ -17,7 +17,7 @@ pub(in crate::migration::takeover) struct Inventory {
     pub topics: Vec<TopicRecord>,
     /// The journals, if they were requested.
     pub journals: Vec<JournalRecord>,
-    pub remainders: Vec<OmittedRemainders>,
+    pub remainders: Vec<RemainderCounts>,
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
 }
@@ -61,7 +61,7 @@ impl Inventory {
             streams: streams.streams,
             topics: topics.topics,
             journals: if with_journals { list.journals } else { Vec::new() },
-            remainders: list.omitted_remainders,
+            remainders: list.remainders,
             empty_tables: BTreeSet::new(),
         })
     }

@@ -172,14 +172,19 @@ async fn retained_tables(admin: &Admin, application: &str) -> Result<Vec<Omissio
 }
 
 async fn remainders(admin: &Admin, application: &str) -> Result<Vec<Omission>, Error> {
-    let tables = admin.journals().await?.omitted_remainders.into_iter();
+    let tables = admin.journals().await?.remainders.into_iter();
     let omissions = tables.filter(|it| it.application == application).map(|it| {
         let (table, count) = (it.table, output::grouped(it.count));
-        let message = format!("the reverted or displaced values of table {table} (remainders: {count})");
+        let more = if it.converting {
+            " so far, with rows still to convert"
+        } else {
+            ""
+        };
+        let message = format!("the reverted or displaced values of table {table} (remainders: {count}{more})");
         Omission::new(
             "remainders",
             format!("{application}.{table}:remainders"),
-            Some(it.count),
+            (!it.converting).then_some(it.count),
             message,
         )
     });

@@ -1,0 +1,338 @@
+//! Transfer of remainders with the client state of a takeover.
+//!
+//! The target may lack the reverted module, so each remainder is anchored to its row. Groups of moves are not sent,
+//! because every write to their source rows must run the reverted version's programs.
+
+use bytes::Bytes;
+
+use super::{Contents, Purpose, Store, stores};
+use crate::command::context::{CommandContext, Tables};
+use crate::log::codec::Codec;
+use crate::migration::model::mapping::Mapping;
+use crate::state::machine::{Machine, World};
+use crate::state::system::decode;
+use crate::tables::batch::next_rows;
+use crate::tables::model::remainders::rows::{Displaced, RECORD, Record, Remainder};
+use crate::{
+    Catalog, ClientStateRow, ClusterId, Conversion, Feature, Misuse, Shape, StateError, StateRead, Stop, TableId,
+    Takeover, Version, limits, variants,
+};
+
+/// The first byte of the keys of these rows in the client state. The application and the table follow, each terminated
+/// by a zero byte. A source sends the rows only on request, and earlier releases respond with an empty page.
+pub const CLIENT_STATE_PREFIX: u8 = 6;
+
+/// The length to which cursors are truncated, because stores limit key lengths. It exceeds every key that is sent.
+const CURSOR_BYTES_MAX: usize = 4 * limits::KEY_BYTES_MAX;
+
+/// The value of a row of client state. `active` is the table's shape in the source's active version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Sent {
+    /// Precedes a table's records, even if it has none.
+    Table {
+        active: Shape,
+        is_converting: bool,
+    },
+    Reverted {
+        active: Shape,
+        shape: Shape,
+        version: Version,
+        key: Bytes,
+        remainder: Remainder,
+    },
+    Displaced {
+        key: Bytes,
+        displaced: Displaced,
+    },
+}
+variants!(Sent {
+    1 Table { active, is_converting },
+    2 Reverted { active, shape, version, key, remainder },
+    3 Displaced { key, displaced },
+});
+
+/// Returns the application, table and value of a row of client state.
+fn parse(row: &ClientStateRow) -> Option<(&str, &str, Sent)> {
+    let mut names = row.key.strip_prefix(&[CLIENT_STATE_PREFIX])?.split(|byte| *byte == 0);
+    let mut name = || std::str::from_utf8(names.next()?).ok();
+    Some((name()?, name()?, Sent::from_bytes(&row.value).ok()?))
+}
+
+fn active_table(catalog: &Catalog, name: &str, table: &str) -> Option<(TableId, Shape)> {
+    let tables = Tables::of(catalog, name)?;
+    Some((tables.id(table)?, tables.version.manifest.table(table)?.shape))
+}
+
+fn conversion<'c>(catalog: &'c Catalog, name: &str, table: &str) -> Option<&'c Conversion> {
+    catalog.conversions.get(name)?.get(table)
+}
+
+impl Catalog {
+    /// Returns the stores of a table whose records are sent to a cluster that takes over.
+    pub fn sent_stores<'c>(&'c self, name: &'c str, table: &'c str) -> impl Iterator<Item = &'c Store> {
+        self.stores(name).iter().filter(move |store| {
+            active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
+                && matches!(
+                    self.purpose_of(name, store),
+                    Some(Purpose::Reverted | Purpose::Displaced)
+                )
+        })
+    }
+
+    /// Returns whether a table's rows may hold values of a reverted version that are not in a store yet.
+    #[must_use]
+    pub fn has_unconverted_remainders(&self, name: &str, table: &str) -> bool {
+        conversion(self, name, table).is_some_and(|it| it.done.is_none())
+            && self.sent_stores(name, table).any(|store| store.shape().is_some())
+    }
+
+    /// Returns a table's active shape, if a takeover from `source` adopts its displaced values. The values of reverted
+    /// versions also require that the source uses that shape.
+    ///
+    /// # Errors
+    /// Returns the reason why all of the table's remainders stay behind.
+    pub fn shape_for_remainders(&self, source: ClusterId, name: &str, table: &str) -> Result<Shape, &'static str> {
+        let unmapped = Mapping::default();
+        let is_copied = self.migrations_from(source).any(|(id, _, migration)| {
+            let mapping = self.replications.get(&id).map_or(&unmapped, |it| &it.mapping);
+            let mut specs = migration.plan.tables.iter().enumerate();
+            (migration.plan.follow && migration.plan.application == name)
+                && specs.any(|(position, it)| it.from == table && it.to == table && mapping.is_identity(it, position))
+        });
+        let Some((_, shape)) = active_table(self, name, table).filter(|_| is_copied) else {
+            return Err("no migration copies the table unchanged");
+        };
+        if !self.has(Feature::Remainders) {
+            Err("the target is below level 4")
+        } else if self.running_change(name).is_some() {
+            // The indexes and moved tables of the change's other version were built without the values.
+            Err("the application has an open change in the target")
+        } else if conversion(self, name, table).is_some_and(|it| it.done.is_none()) {
+            Err("the target is still converting the table's rows")
+        } else {
+            Ok(shape)
+        }
+    }
+}
+
+/// Accepts a key and a value for a page, or returns `false` if the page is full.
+type Add<'a> = &'a mut dyn FnMut(Vec<u8>, Vec<u8>) -> bool;
+
+/// Passes the rows after the key `after` to `add`, in key order. Returns whether `add` has rejected one.
+pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add: Add<'_>) -> Result<bool, StateError> {
+    if !catalog.has(Feature::Remainders) {
+        return Ok(false);
+    }
+    let after = after.get(..CURSOR_BYTES_MAX).unwrap_or(after);
+    for (name, application) in &catalog.applications {
+        for table in application.tables.keys() {
+            let Some((id, active)) = active_table(catalog, name, table) else {
+                continue;
+            };
+            let first = [&[CLIENT_STATE_PREFIX], name.as_bytes(), &[0], table.as_bytes(), &[0]].concat();
+            let is_converting = catalog.has_unconverted_remainders(name, table);
+            if first.as_slice() > after && !add(first.clone(), Sent::Table { active, is_converting }.to_bytes()) {
+                return Ok(true);
+            }
+            // A concurrent conversion can displace values, so the displaced ones are read last.
+            let prefix = |it: &Store| [&first[..], &[it.is_displaced().into()], &it.id.0.to_be_bytes()].concat();
+            let mut stores: Vec<_> = catalog.sent_stores(name, table).map(|it| (prefix(it), it)).collect();
+            stores.sort_by(|one, other| one.0.cmp(&other.0));
+            for (prefix, store) in stores {
+                let start = match after.strip_prefix(prefix.as_slice()) {
+                    Some(key) => key.max(&[RECORD]),
+                    None if after > prefix.as_slice() => continue,
+                    None => &[RECORD],
+                };
+                let mut add = |key: Vec<u8>, value| add([&prefix[..], &key].concat(), value);
+                if export_store(state, store, (id, active), start, &mut add)? {
+                    return Ok(true);
+                }
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn export_store(
+    state: &dyn StateRead,
+    store: &Store,
+    (table, active): (TableId, Shape),
+    after: &[u8],
+    add: Add<'_>,
+) -> Result<bool, StateError> {
+    let mut after = Bytes::copy_from_slice(after);
+    loop {
+        let batch = next_rows(state, store.id, &after, u64::MAX)?;
+        for (record, row) in batch.rows {
+            let sent = if let Some(shape) = store.shape() {
+                let (key, version) = (record.slice(1..), store.version);
+                let mut remainder: Remainder = decode(&record, &row.document)?;
+                if remainder.anchor.is_none() {
+                    remainder.anchor = state.get(table, &key)?.map(|row| (row.shape, row.document));
+                }
+                remainder.fingerprint = None;
+                Sent::Reverted {
+                    active,
+                    shape,
+                    version,
+                    key,
+                    remainder,
+                }
+            } else {
+                let key = Bytes::copy_from_slice(Displaced::row_key(&record).unwrap_or_default());
+                let displaced = decode(&record, &row.document)?;
+                Sent::Displaced { key, displaced }
+            };
+            if !add(record.to_vec(), sent.to_bytes()) {
+                return Ok(true);
+            }
+            after = record;
+        }
+        if !batch.more {
+            return Ok(false);
+        }
+    }
+}
+
+/// Returns the reason why a row of client state ends the takeover, if there is one.
+pub(crate) fn obstacle(takeover: &Takeover, row: &ClientStateRow) -> Option<String> {
+    let Some((name, table, sent)) = parse(row) else {
+        return Some("cannot decode the remainders that the source sent: upgrade this cluster".to_owned());
+    };
+    let is_accepted = || {
+        let names = [
+            name.to_owned(),
+            format!("{name}.{table}"),
+            format!("{name}.{table}:remainders"),
+        ];
+        names.iter().any(|name| takeover.plan.excluded.contains(name))
+    };
+    // The takeover waits for conversions, but a revert can start one just before the fence.
+    (matches!(
+        sent,
+        Sent::Table {
+            is_converting: true,
+            ..
+        }
+    ) && !is_accepted())
+    .then(|| format!("the source has started to convert table {name}.{table} after a revert: start the takeover again"))
+}
+
+impl Machine {
+    /// Activates a row of client state. Values that the table cannot adopt are dropped, because the operator has
+    /// accepted their loss. So are those of rows that were not copied.
+    pub(crate) fn adopt_remainder(
+        &mut self,
+        takeover: &Takeover,
+        row: &ClientStateRow,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let Some((name, table, sent)) = parse(row) else {
+            return Ok(());
+        };
+        let is_adopted = self
+            .catalog
+            .shape_for_remainders(takeover.plan.cluster, name, table)
+            .is_ok();
+        let Some((rows_of, own)) = active_table(&self.catalog, name, table).filter(|_| is_adopted) else {
+            return Ok(());
+        };
+        match sent {
+            Sent::Table { active, .. } if active == own && takeover.is_reverse() && takeover.has_client_state => {
+                self.discard_outdated_stores(name, table);
+                Ok(())
+            }
+            Sent::Reverted {
+                active,
+                shape,
+                version,
+                key,
+                remainder,
+            } if active == own && world.txn.get(rows_of, &key)?.is_some() => {
+                self.mark_converted(name, table, own);
+                let successor = None;
+                let store = self.open_store(
+                    name,
+                    table,
+                    version,
+                    Contents::Shape {
+                        rows_of,
+                        shape,
+                        successor,
+                    },
+                );
+                self.store_record(name, &store, &Remainder::key(&key), &remainder, world)
+            }
+            Sent::Displaced { key, displaced } if world.txn.get(rows_of, &key)?.is_some() => {
+                let store = self.open_store(name, table, Version::default(), Contents::Displaced { rows_of });
+                self.store_record(name, &store, &displaced.key(&key), &displaced, world)
+            }
+            Sent::Table { .. } | Sent::Reverted { .. } | Sent::Displaced { .. } => Ok(()),
+        }
+    }
+
+    /// Discards the values from the period in which this cluster last served. The source may have changed or purged them.
+    fn discard_outdated_stores(&mut self, name: &str, table: &str) {
+        let outdated: Vec<TableId> = self.catalog.sent_stores(name, table).map(|store| store.id).collect();
+        if !outdated.is_empty() {
+            stores::discard(self.catalog_mut(), name, &|store| outdated.contains(&store.id));
+            stores::add_displaced_stores(self.catalog_mut(), name);
+        }
+    }
+
+    /// Records a finished conversion for a table that has never needed one. The store of a shape can be purged or
+    /// removed only after its table's conversion.
+    fn mark_converted(&mut self, name: &str, table: &str, shape: Shape) {
+        if conversion(&self.catalog, name, table).is_none() {
+            let mut finished = Conversion::begin(shape, self.position.time, None);
+            finished.done = Some(self.position.time);
+            let conversions = self.catalog_mut().conversions.entry(name.to_owned()).or_default();
+            conversions.insert(table.to_owned(), finished);
+        }
+    }
+
+    /// Returns the store with the given contents, and creates it if necessary.
+    fn open_store(&mut self, name: &str, table: &str, version: Version, contents: Contents) -> Store {
+        if let Some(known) = self.catalog.stores(name).iter().find(|it| it.contents == contents) {
+            return known.clone();
+        }
+        let catalog = self.catalog_mut();
+        let (id, table) = (catalog.table_next, table.to_owned());
+        catalog.table_next.0 += 1;
+        let store = Store {
+            id,
+            table,
+            version,
+            contents,
+        };
+        catalog
+            .remainders
+            .entry(name.to_owned())
+            .or_default()
+            .push(store.clone());
+        stores::add_displaced_stores(catalog, name);
+        store
+    }
+
+    fn store_record(
+        &mut self,
+        name: &str,
+        store: &Store,
+        key: &[u8],
+        record: &impl Record,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        let Some(tables) = Tables::of(&catalog, name) else {
+            return Ok(());
+        };
+        let (time, index) = (self.position.time, self.position.applied);
+        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        if let Err(Misuse::Stop(stop)) = context.put_record(store, key, Some(record)) {
+            return Err(stop);
+        }
+        let effects = context.into_effects();
+        self.commit_indexing(name, None, effects, world)
+    }
+}
