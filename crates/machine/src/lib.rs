@@ -49,6 +49,7 @@ pub use apps::model::rehearsal::{
     Tally, Window, WindowReport,
 };
 pub use apps::model::retention::{ArchiveSummary, DropModule, PurgeTable, RetireVersion};
+pub use apps::model::row_schema::RowSchema;
 pub use apps::model::safeguards::{AutomaticRevert, RevertCause, SafeguardState, Safeguards};
 pub use apps::model::usage::Usage;
 pub use apps::model::verification::{AssignVerification, RowTally, Verification, VerificationReport, VerifiedRows};

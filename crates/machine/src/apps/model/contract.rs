@@ -6,7 +6,8 @@ use crate::log::codec::Codec;
 use crate::manifest::{Error, is_name, nested_pointers};
 use crate::tables::model::{indexes, json, moves};
 use crate::{
-    DeclaredDifference, Digest, EventContract, Feature, Manifest, Shape, TableIndex, TableMove, Version, limits, record,
+    DeclaredDifference, Digest, EventContract, Feature, Manifest, RowSchema, Shape, TableIndex, TableMove, Version,
+    limits, record,
 };
 
 /// The name of the application that runs jq programs, and of the query that invokes it.
@@ -38,6 +39,8 @@ pub struct Contract {
     pub endpoints: BTreeSet<String>,
     /// The earlier shapes of each table that has a chain of conversions, oldest first.
     pub chains: BTreeMap<String, Vec<Shape>>,
+    /// The schemas of rows, by table.
+    pub row_schemas: BTreeMap<String, RowSchema>,
 }
 
 /// The schema of one payload version of a command.

@@ -107,6 +107,7 @@ const PARTS: &[Part] = &[
     field!(remainders),
     field!(recorded_moves),
     contract_field!(chains),
+    contract_field!(row_schemas),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

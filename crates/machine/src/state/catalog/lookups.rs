@@ -19,6 +19,12 @@ impl Catalog {
         self.contract(&version.manifest.application, version.manifest.version)
     }
 
+    /// Returns the schema that a version declares for a table's rows.
+    #[must_use]
+    pub fn row_schema(&self, application: &str, version: Version, table: &str) -> Option<&crate::RowSchema> {
+        self.contract(application, version)?.row_schemas.get(table)
+    }
+
     /// Returns the contract of an application's active version, if it has one.
     pub(crate) fn active_contract(&self, application: &str) -> Option<&Contract> {
         self.contract(application, self.active_version(application)?.manifest.version)
