@@ -267,6 +267,12 @@ test("application with schemas, programs and timers is installed and operated", 
     await checkPage(page, "applications-failed-timers");
     await perform(page, 'Cancel timer {"at_ms":2,"command":"ring","payload":"second"}', "Cancel timer");
     await expect(attempts).toHaveCount(1);
+
+    // The test's module never refuses a payload.
+    const rows = [{ key: "late", document: { code: "malformed", reason: `missing field ${HTML}` } }];
+    await page.route("**/timers/failed?*", (route) => route.fulfill({ json: { rows } }));
+    await expect(page.getByRole("table", { name: "Failed timers" })).toContainText(`missing field ${HTML}`);
+    await page.unroute("**/timers/failed?*");
   });
 
   await test.step("reader", async () => {

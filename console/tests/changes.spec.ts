@@ -150,6 +150,8 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
   await test.step("confirm and revert", async () => {
     await take(page, "Confirm", true);
     await expect(page.getByRole("timer")).toBeHidden();
+    // The dry run never responds.
+    await page.route("**/revert/dry-run", () => undefined);
     await take(page, "Revert", false);
     await expect(stages.getByRole("listitem")).toContainText(["Rehearsed", "Switched", "Confirmed", "Reverted"]);
     await expect(card("History").getByRole("row", { name: "Reverted: version 1" })).toContainText(HTML);

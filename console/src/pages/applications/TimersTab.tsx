@@ -72,15 +72,17 @@ function FailedTimers({ app, rows, emptyTitle }: { app: string; rows: Row[]; emp
       rowKey={timerKey}
       empty={
         <Empty icon={AlarmClockCheck} title={emptyTitle}>
-          A timer appears here if its command fails, for example with a trap.
+          A timer appears here if its command fails, for example with a trap or a malformed payload.
         </Empty>
       }
       detail={({ document }) => {
         const panic = fieldOf(document, "panic");
+        const reason = fieldOf(document, "reason");
         return (
           <Facts
             items={[
               ["Panic", panic != null && <code>{text(panic)}</code>],
+              ["Reason", reason != null && text(reason)],
               ["Payload", <Payload timer={fieldOf(document, "timer")} />],
             ]}
           />

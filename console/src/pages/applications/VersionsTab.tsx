@@ -7,6 +7,7 @@ import { formatCount } from "../../format";
 import { cli } from "../../format/shell";
 import { ChangeBadges } from "../changes/ChangeBadges";
 import { describe, pathOf, type Application, type Version } from "./manifest";
+import { Remainders } from "./Remainders";
 
 type Change = Schemas["ChangeRecord"];
 
@@ -140,6 +141,7 @@ export function VersionsTab({ application }: { application: Application }): Reac
           );
         }}
       </Loaded>
+      {application.in_force != null && <Remainders app={application.name} />}
       <Cli command={cli("app", "show", application.name)} />
     </>
   );

@@ -9,6 +9,7 @@ import { hasBlocker, isBeforeSwitch, migrationPath, movesOf, type Change } from 
 import { usePartialRows } from "./partialRows";
 import { PartialRowWarnings } from "./PartialRowWarnings";
 import { StepAction } from "./StepAction";
+import { FinalizePreview, RevertPreview } from "./StepPreview";
 
 /** Lists what an approval before the switch accepts. It is empty if the node would refuse one. */
 function findingsOf(change: Change): string[] {
@@ -118,10 +119,10 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
       >
         <p>
           {upgrade
-            ? `Version ${upgrade.from} of ${upgrade.application} becomes active again at a single log entry. All writes made since the switch are kept.`
+            ? `Version ${upgrade.from} of ${upgrade.application} becomes active again at a single log entry.`
             : "The previous TLS settings become active again. Clients that depend on the new settings can no longer connect."}
         </p>
-        <PartialRowWarnings rows={partialRows} />
+        {upgrade && <RevertPreview change={change.id} fallback={<PartialRowWarnings rows={partialRows} />} />}
       </StepAction>
       <StepAction
         change={change}
@@ -134,6 +135,7 @@ function Decisions({ change, onWarnings }: ActionsProps): ReactNode {
             ? `Version ${upgrade.to} of ${upgrade.application} stays active, automatic reverts end, and rows of older shapes are converted in the background. To return to the old code later, deploy it as a new version.`
             : "The new TLS settings stay active. To restore the previous ones later, plan another change."}
         </p>
+        {upgrade && <FinalizePreview change={change.id} />}
       </StepAction>
       {hasDeadline && (
         <StepAction
