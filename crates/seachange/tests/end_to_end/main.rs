@@ -48,6 +48,7 @@ mod roll;
 mod rust_api;
 #[path = "../../../../testing/s3_server.rs"]
 mod s3_server;
+mod schema_changes;
 mod secrets;
 mod security;
 mod send_file;
