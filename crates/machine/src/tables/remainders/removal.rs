@@ -11,6 +11,18 @@ fn is_converting(catalog: &Catalog, name: &str, store: &Store, is_finished: fn(&
     store.shape().is_some() && !conversion.is_some_and(is_finished)
 }
 
+/// Returns whether the application has or had the table. Former tables count so that a purge can be repeated.
+fn is_known_table(catalog: &Catalog, name: &str, table: &str) -> bool {
+    let mut versions = catalog
+        .applications
+        .get(name)
+        .into_iter()
+        .flat_map(|it| it.versions.values());
+    versions.any(|version| version.manifest.table(table).is_some())
+        || catalog.retained_table(name, table).is_some()
+        || catalog.stores(name).iter().any(|store| store.table == table)
+}
+
 impl Machine {
     /// Removes the stores that are empty or discarded. Their versions can then be retired, and writes to their tables
     /// have no additional cost.
@@ -50,6 +62,10 @@ impl Machine {
         let (catalog, name) = (self.catalog.clone(), &purge.application);
         if !catalog.applications.contains_key(name) {
             return Ok(refused("unknown_application", catalog.no_application(name).message()));
+        }
+        if let Some(table) = purge.table.as_ref().filter(|it| !is_known_table(&catalog, name, it)) {
+            let reason = format!("cannot purge the remainders: application {name:?} has no table {table:?}");
+            return Ok(refused("unknown_table", reason));
         }
         // The indexes and the target tables of the new version already contain copies of the values.
         if let Some((id, ..)) = catalog.running_change(name) {

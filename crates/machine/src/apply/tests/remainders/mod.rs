@@ -2,7 +2,9 @@
 
 mod layouts;
 mod moves;
+mod parts;
 mod property;
+mod relinking;
 mod shapes;
 mod transfer;
 

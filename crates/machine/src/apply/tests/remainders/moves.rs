@@ -3,26 +3,26 @@
 use super::*;
 
 /// Returns a shop whose programs each return the document's field of their own name.
-fn shop(tables: &[&str]) -> Shop {
+pub(super) fn shop(tables: &[&str]) -> Shop {
     let program = Rc::new(|name: &str, input: Value| input["document"][name].clone());
     Shop::new(LEVEL_MAX, &layout(tables, &[]).tables, Rc::new(|_, _, _| None), program)
 }
 
-fn layout(tables: &[&str], moves: &[TableMove]) -> Layout {
+pub(super) fn layout(tables: &[&str], moves: &[TableMove]) -> Layout {
     Layout::new(
         &tables.iter().map(|name| table(name, 1, &[])).collect::<Vec<_>>(),
         moves,
     )
 }
 
-fn rekeyed() -> Layout {
+pub(super) fn rekeyed() -> Layout {
     layout(
         &["users"],
         &[table_move("users", "users", programs("uuid", ""), programs("id", ""))],
     )
 }
 
-fn part(from: &str, to: &str, program: MoveProgram) -> TableMove {
+pub(super) fn part(from: &str, to: &str, program: MoveProgram) -> TableMove {
     let direction = Direction {
         key: None,
         document: Some(program),
@@ -30,13 +30,13 @@ fn part(from: &str, to: &str, program: MoveProgram) -> TableMove {
     table_move(from, to, direction.clone(), direction)
 }
 
-fn pick(field: &str) -> MoveProgram {
+pub(super) fn pick(field: &str) -> MoveProgram {
     MoveProgram::Pick {
         fields: vec![field.into()],
     }
 }
 
-fn merged() -> Layout {
+pub(super) fn merged() -> Layout {
     layout(
         &["users"],
         &[
@@ -46,7 +46,7 @@ fn merged() -> Layout {
     )
 }
 
-fn split() -> Layout {
+pub(super) fn split() -> Layout {
     let rest = MoveProgram::Keep {
         fields: vec!["/code".into()],
     };
@@ -57,7 +57,7 @@ fn split() -> Layout {
 }
 
 /// Returns the number of rows that block the switch, and the key of the first.
-fn blocking(shop: &mut Shop) -> (u64, Bytes) {
+pub(super) fn blocking(shop: &mut Shop) -> (u64, Bytes) {
     match &shop.blockers()[..] {
         [BlockerKind::Moved { pending }] => (pending.failed, pending.first.clone().unwrap().key),
         other => panic!("{other:?}"),

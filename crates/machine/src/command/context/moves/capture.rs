@@ -78,7 +78,10 @@ impl<'a> CommandContext<'a> {
         let derived = attempt(self.derived_document(directed, &sources))?.flatten();
         let mut is_pinned = false;
         for one in directed.sharing_target().filter(|one| one.stored_move().is_linked) {
-            if let Some((_, key)) = sources.iter().find(|(table, _)| *table == one.stored_move().from) {
+            // A link can lead from or to a part that does not exist.
+            if let Some((table, key)) = sources.iter().find(|(table, _)| *table == one.stored_move().from)
+                && self.row(*table, key)?.is_some()
+            {
                 is_pinned |= self.derived_key(one, key)?.as_ref() != Some(&place);
             }
         }

@@ -201,7 +201,11 @@ impl<'a> CommandContext<'a> {
         } = pending;
         let source = (at.id, Bytes::copy_from_slice(at.key));
         let indexing = self.indexing.get_or_insert_default();
-        indexing.propagation.regrouped.insert(source.clone());
+        indexing.propagation.regrouped.extend(group.sources.iter().cloned());
+        // The backfill can have restored the whole group through another source row, before it links this one.
+        if store.target().is_some() {
+            indexing.moved.extend(group.sources.iter().cloned());
+        }
         self.remove_group(store, &group)?;
         let exists = self.row(at.id, at.key)?.is_some();
         let key = self.derived_key(directed, at.key)?;

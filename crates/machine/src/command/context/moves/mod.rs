@@ -91,6 +91,16 @@ impl<'a> DirectedMove<'a> {
         self.sharing_target().count() == 1
     }
 
+    /// Returns whether a target row is derived from only one row.
+    fn owns_target(self) -> bool {
+        self.is_alone() || self.stored_move().spec.is_whole()
+    }
+
+    /// Returns whether the new version's rows combine this move's rows with those of other tables.
+    fn is_merge(self) -> bool {
+        !DirectedMove { back: false, ..self }.owns_target()
+    }
+
     fn source<'k>(self, key: &'k [u8]) -> RowId<'k>
     where
         'a: 'k,
@@ -153,15 +163,17 @@ impl<'a> CommandContext<'a> {
         let back = self.tables.propagates_back(moving);
         if back {
             self.record_previous(moving, &moved)?;
+            self.release_keys(moving, &moved)?;
         }
         for (table, key) in &moved {
             for number in 0..moving.moves.len() {
                 let directed = DirectedMove { moving, number, back };
                 if directed.sides().0.id == *table {
-                    self.propagate_rows(directed, [key])?;
+                    self.propagate_batch(directed, [key])?;
                 }
             }
         }
+        self.resolve_duplicates(moving)?;
         self.check_parts(moving)?;
         let delta = self.indexing.iter().flat_map(|indexing| &indexing.moves);
         let clash = delta.into_iter().find(|(_, delta)| back && delta.duplicates > 0);
@@ -181,6 +193,16 @@ impl<'a> CommandContext<'a> {
 
     /// Propagates the current state of the given rows through one move.
     pub(crate) fn propagate_rows<'k>(
+        &mut self,
+        directed: DirectedMove<'a>,
+        keys: impl IntoIterator<Item = &'k Bytes>,
+    ) -> Result<(), Misuse> {
+        self.propagate_batch(directed, keys)?;
+        self.resolve_duplicates(directed.moving)
+    }
+
+    /// Propagates rows without resolving duplicates, which a later row of the same command may remove.
+    fn propagate_batch<'k>(
         &mut self,
         directed: DirectedMove<'a>,
         keys: impl IntoIterator<Item = &'k Bytes>,
@@ -271,6 +293,9 @@ impl<'a> CommandContext<'a> {
         let Some(rival) = self.conflicting_row(directed, place)? else {
             return self.put_moved(directed, key, None, place);
         };
+        if !directed.back && directed.owns_target() {
+            self.delete_displaced(directed.stored_move().to, place)?;
+        }
         // This row no longer conflicts with the other row that maps to the same key, so propagate the other row again.
         let delta = self.move_delta(directed);
         delta.duplicates -= 1;
@@ -325,7 +350,9 @@ impl<'a> CommandContext<'a> {
         if !directed.back {
             document = self.restored_document(directed, key, place, document)?;
         }
-        if document != existing || self.previous(directed, key).is_some() {
+        let is_settled = document.is_some() != existing.is_some()
+            && self.is_part_unchanged(directed, key, place, document.as_deref(), existing.as_deref())?;
+        if !is_settled && (document != existing || self.previous(directed, key).is_some()) {
             if let Some(document) = document
                 .as_ref()
                 .filter(|document| document.len() > limits::DOCUMENT_BYTES_MAX)
@@ -346,7 +373,11 @@ impl<'a> CommandContext<'a> {
         if self.group_store(directed).is_none() {
             return self.copy_expiry(directed.stored_move(), directed.back, key, place);
         }
-        self.move_displaced(directed, key, place)?;
+        if directed.back {
+            self.return_displaced(directed, key, place)?;
+        } else {
+            self.move_displaced(directed, key, place)?;
+        }
         self.derive_expiry(directed, place)
     }
 

@@ -5,11 +5,11 @@ use bytes::Bytes;
 
 use super::DirectedMove;
 use super::groups::rebase_group;
-use crate::Misuse;
-use crate::command::context::CommandContext;
 use crate::command::context::remainders::attempt;
+use crate::command::context::{CommandContext, RowId};
 use crate::tables::model::remainders::rows::Group;
 use crate::tables::model::remainders::{Store, patch};
+use crate::{Misuse, RunningMoves};
 
 impl<'a> CommandContext<'a> {
     fn source_group(&self, directed: DirectedMove<'a>, key: &[u8]) -> Result<Option<Group>, Misuse> {
@@ -127,6 +127,56 @@ impl<'a> CommandContext<'a> {
         self.index_writes(false)
     }
 
+    /// Displaces the restored values that violate a unique index of a target table, and moves their rows again.
+    pub(super) fn resolve_duplicates(&mut self, moving: &'a RunningMoves) -> Result<(), Misuse> {
+        let back = self.tables.propagates_back(moving);
+        if back {
+            return Ok(());
+        }
+        // Each round removes at least one value from a group.
+        loop {
+            self.displace_duplicates()?;
+            let Some((number, key)) = self.indexing.as_mut().and_then(|it| it.again.pop()) else {
+                return Ok(());
+            };
+            self.propagate_batch(DirectedMove { moving, number, back }, [&key])?;
+        }
+    }
+
+    /// Displaces the values of a target row's group that affect any of `fields`, and queues the row for
+    /// [`Self::resolve_duplicates`]. Returns whether there were any. A row without a source row has nowhere to store
+    /// displaced values, so it blocks the switch instead.
+    pub(in crate::command::context) fn displace_moved_fields(
+        &mut self,
+        at: RowId<'_>,
+        fields: &[String],
+    ) -> Result<bool, Misuse> {
+        let moving = self.tables.moving().filter(|it| !self.tables.propagates_back(it));
+        let moves = moving.into_iter().flat_map(|it| DirectedMove::all(it, false));
+        for directed in moves.filter(|one| one.stored_move().to == at.id) {
+            let Some((store, mut group)) = self.group_store(directed).zip(self.group_at(directed, at.key)?) else {
+                break;
+            };
+            let source = group.sources.iter().find(|it| it.0 == directed.stored_move().from);
+            let Some((table, key)) = source.cloned() else {
+                continue;
+            };
+            let is_affected = |item: &mut patch::Item| fields.iter().any(|field| item.overlaps(field));
+            let displaced: Vec<_> = group.items.extract_if(.., is_affected).collect();
+            if displaced.is_empty() || self.row(table, &key)?.is_none() {
+                continue;
+            }
+            self.remove_group(store, &group)?;
+            self.insert_group(store, &group)?;
+            self.displace(directed.source(&key), &store.table, store.version, &displaced)?;
+            let indexing = self.indexing.get_or_insert_default();
+            indexing.propagation.regrouped.insert((table, key.clone()));
+            indexing.again.push((directed.number, key));
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     /// Copies the displaced values of a source row to the first of its target rows.
     pub(super) fn move_displaced(
         &mut self,
@@ -134,13 +184,16 @@ impl<'a> CommandContext<'a> {
         key: &[u8],
         place: &[u8],
     ) -> Result<(), Misuse> {
-        if directed.back || self.row(directed.stored_move().to, place)?.is_none() {
+        if self.row(directed.stored_move().to, place)?.is_none() {
             return Ok(());
+        }
+        if directed.owns_target() && self.is_recreated(directed, key)? {
+            self.delete_displaced(directed.stored_move().to, place)?;
         }
         for earlier in directed.sharing_source().filter(|one| one.number < directed.number) {
             let one = earlier.stored_move();
             if !one.is_linked && self.row(one.to, key)?.is_some() {
-                return Ok(());
+                return self.copy_displaced(directed.source(key), earlier.target(key));
             }
         }
         self.copy_displaced(directed.source(key), directed.target(place))
@@ -176,8 +229,11 @@ impl<'a> CommandContext<'a> {
         let Some(document) = self.source_document(directed, key)? else {
             return Ok(false);
         };
-        Ok(self.source_group(directed, key)?.is_some()
-            || (self.target_key(directed, key, &document)?.is_some()
-                && self.moved_document(directed, key, Some(document), None)?.is_some()))
+        if let Some(group) = self.source_group(directed, key)? {
+            // An absent part was deleted, but an absent whole row must be in another table.
+            return Ok(!group.is_absent() || !directed.stored_move().spec.is_whole());
+        }
+        Ok(self.target_key(directed, key, &document)?.is_some()
+            && self.moved_document(directed, key, Some(document), None)?.is_some())
     }
 }

@@ -26,9 +26,9 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Returns whether the command has deleted a target row and created it again, which ends its old values.
-    fn is_recreated(&self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {
-        let table = directed.stored_move().to;
+    /// Returns whether the command has deleted a row and created it again, which ends its old values.
+    pub(super) fn is_recreated(&self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {
+        let table = directed.sides().0.id;
         let mut deleted = self.indexing.iter().map(|it| &it.propagation.deleted);
         let was_deleted = deleted.any(|it| !it.is_empty() && it.contains(&(table, Bytes::copy_from_slice(key))));
         Ok(was_deleted && self.row(table, key)?.is_some())
@@ -43,7 +43,8 @@ impl<'a> CommandContext<'a> {
                 one.spec.back.document,
                 Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. })
             );
-            if self.group_store(directed).is_none() || !(one.is_linked || one.is_converted || has_program) {
+            let can_lose = one.is_linked || one.is_converted || has_program || directed.is_merge();
+            if self.group_store(directed).is_none() || !can_lose {
                 continue;
             }
             for (_, key) in written.iter().filter(|(table, _)| *table == one.to) {
@@ -61,6 +62,82 @@ impl<'a> CommandContext<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Removes written rows from the source keys that they leave, before another row of the command takes such a key.
+    pub(super) fn release_keys(&mut self, moving: &'a RunningMoves, written: &[Source]) -> Result<(), Misuse> {
+        for directed in DirectedMove::all(moving, true).filter(|one| written.len() > 1 && one.owns_target()) {
+            let one = directed.stored_move();
+            if !one.is_linked || self.group_store(directed).is_none() {
+                continue;
+            }
+            for (_, key) in written.iter().filter(|(table, _)| *table == one.to) {
+                let Some(before) = self.linked_key(directed, key)? else {
+                    continue;
+                };
+                let place = match self.source_document(directed, key)? {
+                    Some(document) => self.original_key(directed, key, &document)?,
+                    None => None,
+                };
+                if place.as_ref() != Some(&before) {
+                    self.vacate(directed, key, &before)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a target row's displaced values to its source row, if that has a new key.
+    pub(super) fn return_displaced(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+    ) -> Result<(), Misuse> {
+        let one = directed.stored_move();
+        let is_relinked = |it: Previous| it.origin.is_none_or(|(original, _)| original != place);
+        if one.is_linked
+            && directed.owns_target()
+            && self.previous(directed, key).is_some_and(is_relinked)
+            && self.row(one.from, place)?.is_some()
+        {
+            self.copy_displaced(directed.source(key), directed.target(place))?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a merged row already gave the part `moved` under `place` before the command. Such a write must
+    /// neither create nor delete the part.
+    pub(super) fn is_part_unchanged(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        place: &[u8],
+        moved: Option<&[u8]>,
+        existing: Option<&[u8]>,
+    ) -> Result<bool, Misuse> {
+        let one = directed.stored_move();
+        let previous = self.previous(directed, key).filter(|_| directed.is_merge());
+        let Some(Previous {
+            document: Some(document),
+            origin,
+        }) = previous
+        else {
+            return Ok(false);
+        };
+        if one.is_linked {
+            let original = match origin {
+                Some((original, _)) => Some(original),
+                None => attempt(self.target_key(directed, key, &document))?.flatten(),
+            };
+            if original.as_deref() != Some(place) || self.linked_key(directed, key)? != original {
+                return Ok(false);
+            }
+        } else if self.row(one.to, key)?.is_none() {
+            return Ok(false);
+        }
+        let before = attempt(self.moved_document(directed, key, Some(document), existing))?;
+        Ok(before.is_some_and(|before| patch::is_equal(before.as_deref(), moved)))
     }
 
     pub(super) fn previous(&self, directed: DirectedMove<'a>, key: &[u8]) -> Option<Previous> {
@@ -149,7 +226,9 @@ impl<'a> CommandContext<'a> {
         };
         let one = directed.stored_move();
         let is_update = document.is_some() && self.row(one.to, key)?.is_some();
-        let (actual, before) = match origin {
+        // The values that a conversion drops belong to the source row, and do not follow a part to another row.
+        let joins_row = one.is_converted && existing.is_some() && !directed.owns_target();
+        let (actual, before) = match origin.filter(|(original, _)| !joins_row || original == place) {
             Some((original, actual)) if original != place => {
                 // The fields of other parts remain under the original key.
                 let others = attempt(self.in_later_shape(directed, &original, actual.clone(), true))?;

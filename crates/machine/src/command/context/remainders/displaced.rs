@@ -50,7 +50,7 @@ impl<'a> CommandContext<'a> {
         rows.iter().map(|row| Ok(decode(key, &row.document)?)).collect()
     }
 
-    pub(super) fn delete_displaced(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
+    pub(in crate::command::context) fn delete_displaced(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
         let Some(store) = self.displaced_store(table) else {
             return Ok(());
         };

@@ -278,7 +278,7 @@ impl<'a> CommandContext<'a> {
         let slots = self.slots(at)?;
         let mut slots = slots.iter().filter(|slot| slot.shape == shape);
         let Some((store, mut remainder)) = slots.find_map(|slot| Some((slot.store, slot.live()?.clone()))) else {
-            return Ok(false);
+            return self.displace_moved_fields(at, fields);
         };
         let is_affected = |item: &mut Item| fields.iter().any(|field| item.overlaps(field));
         let displaced: Vec<Item> = remainder.items.extract_if(.., is_affected).collect();

@@ -18,6 +18,8 @@ use crate::{limits, record};
 const ITEMS_MAX: usize = 16_384;
 /// The length of a pointer above which the enclosing object is treated as a single value.
 const POINTER_BYTES_MAX: usize = 1024;
+/// The total length of pointers above which an object is treated as a single value. Each pointer repeats its prefix.
+const ALL_POINTERS_BYTES_MAX: usize = 512 << 10;
 /// The number of items above which a fingerprint would cost more than it saves.
 const FINGERPRINT_ITEMS_MAX: usize = 16;
 
@@ -47,6 +49,7 @@ impl Item {
 pub(crate) struct Split {
     pub(crate) kept: Vec<Item>,
     pub(crate) displaced: Vec<Item>,
+    pointer_bytes: usize,
 }
 
 /// Returns the items that turn `converted` into `actual`.
@@ -71,16 +74,18 @@ impl Split {
         if depth < DEPTH_MAX
             && let [Some(actual), Some(before), Some(after)] = values.map(|value| value.and_then(members))
         {
-            let (kept, displaced) = (self.kept.len(), self.displaced.len());
+            let (kept, displaced, pointer_bytes) = (self.kept.len(), self.displaced.len(), self.pointer_bytes);
             if self.compare_members(pointer, [&actual, &before, &after], depth) {
                 return;
             }
             self.kept.truncate(kept);
             self.displaced.truncate(displaced);
+            self.pointer_bytes = pointer_bytes;
         }
         if is_equal(actual, before) || is_equal(actual, after) {
             return;
         }
+        self.pointer_bytes += pointer.len();
         let item = Item {
             pointer: pointer.to_owned(),
             value: actual.map(Bytes::copy_from_slice),
@@ -110,7 +115,7 @@ impl Split {
                 return false;
             }
             self.compare(&pointer, values, depth + 1);
-            self.kept.len() + self.displaced.len() <= ITEMS_MAX
+            self.kept.len() + self.displaced.len() <= ITEMS_MAX && self.pointer_bytes <= ALL_POINTERS_BYTES_MAX
         })
     }
 }
@@ -199,7 +204,9 @@ mod tests {
     /// Returns the restored document after a write, and the pointers of the displaced values.
     fn merge(actual: Value, before: Value, after: Value) -> (Value, Vec<String>) {
         let [actual, before, after] = [actual, before, after].map(|it| Some(Bytes::from(it.to_string())));
-        let Split { kept, mut displaced } = split(actual.as_deref(), before.as_deref(), after.as_deref());
+        let Split {
+            kept, mut displaced, ..
+        } = split(actual.as_deref(), before.as_deref(), after.as_deref());
         let restored = restore(after, &kept, &mut displaced).unwrap();
         let pointers = displaced.into_iter().map(|item| item.pointer).collect();
         (serde_json::from_slice(&restored).unwrap(), pointers)

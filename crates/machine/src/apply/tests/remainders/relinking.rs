@@ -1,0 +1,243 @@
+//! Moved rows that change their keys or tables, lack a part, or conflict with another row.
+
+use super::moves::{blocking, layout, merged, part, pick, rekeyed, shop, split};
+use super::*;
+
+fn routed() -> Layout {
+    let moves = ["eu", "us"].map(|to| table_move("users", to, programs(to, ""), programs("id", "")));
+    layout(&["eu", "us"], &moves)
+}
+
+/// Gives every table shape 2, whose conversions in both directions set `price` to zero.
+fn reshaped(shop: &mut Shop, mut layout: Layout) -> Layout {
+    shop.code.migrate = Rc::new(|_, _, mut row| {
+        row["price"] = json!(0);
+        Some(row)
+    });
+    layout.tables = layout.tables.iter().map(|it| table(&it.name, 2, &[1])).collect();
+    layout
+}
+
+/// Returns a split in which the field `code` is also the key of its part.
+fn split_by_code() -> Layout {
+    let mut layout = split();
+    let codes = &mut layout.contract.moves[1];
+    (codes.forward.key, codes.back.key) = (programs("code", "").key, programs("id", "").key);
+    layout
+}
+
+/// Returns a reverted shop in which the row `1` has the displaced value `{"secret":1}`.
+fn with_displaced_value() -> Shop {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&rekeyed());
+    shop.put("users", "u1", json!({"secret": 1}));
+    shop.revert();
+    shop.write(json!([["users", "1", {"uuid": "u1", "id": "1"}], ["users", "2", {"uuid": "u2", "id": "2"}]]));
+    shop.plan(&rekeyed());
+    shop.settle();
+    shop
+}
+
+#[test]
+fn row_survives_a_change_of_route() {
+    let mut shop = shop(&["users"]);
+    shop.put("users", "1", json!({"id": "1", "us": "a"}));
+    shop.upgrade(&routed());
+    shop.write(json!([["us", "a", null], ["eu", "a", {"id": "1", "eu": "a"}]]));
+    shop.revert();
+    assert_eq!(shop.rows("users"), json!({"1": {"id": "1", "eu": "a"}}));
+}
+
+#[test]
+fn row_that_loses_its_route_blocks() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&routed());
+    shop.put("us", "a", json!({"id": "1", "eu": "a", "us": "a"}));
+    shop.revert();
+    shop.put("users", "1", json!({"id": "1", "eu": "a"}));
+    shop.plan(&routed());
+    assert_eq!(blocking(&mut shop), (1, "1".into()));
+}
+
+#[test]
+fn displaced_values_follow_swapped_keys() {
+    let mut shop = with_displaced_value();
+    shop.step(Step::Switch);
+    shop.write(json!([["users", "u1", {"uuid": "u1", "id": "2"}], ["users", "u2", {"uuid": "u2", "id": "1"}]]));
+    shop.revert();
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"2={"secret":1}"#]);
+}
+
+#[test]
+fn displaced_values_follow_keys_swapped_before_the_switch() {
+    let mut shop = with_displaced_value();
+    for uuids in [["u2", "u1"], ["u1", "u2"]] {
+        shop.write(json!([["users", "1", {"uuid": uuids[0]}], ["users", "2", {"uuid": uuids[1]}]]));
+    }
+    shop.write(json!([["users", "0", {"uuid": "u1"}], ["users", "1", {"uuid": "u3"}]]));
+    shop.step(Step::Switch);
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"u3={"secret":1}"#]);
+}
+
+#[test]
+fn new_row_inherits_nothing_with_a_key() {
+    let mut shop = with_displaced_value();
+    shop.step(Step::Switch);
+    shop.write(json!([["users", "u1", null], ["users", "u0", {"uuid": "u0", "id": "1"}]]));
+    shop.revert();
+    assert_eq!(shop.retained(Purpose::Displaced), [""; 0]);
+}
+
+#[test]
+fn recreating_a_source_deletes_displaced_copies() {
+    let mut shop = with_displaced_value();
+    shop.write(json!([["users", "1", null], ["users", "1", {"uuid": "u1"}]]));
+    assert!(!shop.stores_text("secret"));
+}
+
+#[test]
+fn displaced_part_survives_finalization() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&split_by_code());
+    shop.put("codes", "c", json!({"n": 1}));
+    shop.revert();
+    shop.put("users", "1", json!({"code": "c"}));
+    shop.upgrade(&split_by_code());
+    shop.step(Step::Finalize);
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"1={"n":1}"#]);
+}
+
+#[test]
+fn reassigned_part_leaves_old_values_alone() {
+    let mut shop = shop(&["users"]);
+    shop.write(json!([["users", "1", {"code": "c", "price": 1}], ["users", "2", {"price": 2}]]));
+    let layout = reshaped(&mut shop, split_by_code());
+    shop.upgrade(&layout);
+    shop.put("codes", "c", json!({"code": "c", "id": "2"}));
+    shop.step(Step::Approve);
+    shop.revert();
+    assert_eq!(
+        shop.rows("users"),
+        json!({"1": {"price": 1}, "2": {"code": "c", "price": 2}})
+    );
+}
+
+#[test]
+fn part_deleted_during_backfill_stays_deleted() {
+    let (mut shop, mut layout) = (shop(&["users", "codes"]), merged());
+    let codes = &mut layout.contract.moves[1];
+    (codes.forward.key, codes.back.key) = (programs("code", "").key, programs("code", "").key);
+    shop.upgrade(&layout);
+    shop.put("users", "1", json!({"name": "a", "code": "1", "age": 36}));
+    shop.revert();
+    shop.plan(&layout);
+    shop.prepare();
+    shop.put("codes", "1", Value::Null);
+    shop.step(Step::Switch);
+    assert_eq!(shop.rows("users"), json!({"1": {"name": "a", "age": 36}}));
+}
+
+/// Merges `codes` into `users`, changes only the name, and checks that a revert restores `codes` unchanged.
+fn assert_codes_survive(codes: Value, back: Value) {
+    for key in ["", "key"] {
+        let (mut shop, back) = (shop(&["users", "codes"]), back.clone());
+        shop.code.program = Rc::new(move |name, input| input.get(name).unwrap_or(&back).clone());
+        shop.write(json!([["users", "1", {"name": "a"}], ["codes", "1", codes["1"]]]));
+        let mut layout = merged();
+        layout.contract.moves[1].forward.key = programs(key, "").key;
+        layout.contract.moves[1].back = programs(key, "back");
+        shop.upgrade(&layout);
+        let mut row = shop.rows("users")["1"].clone();
+        for name in ["b", "c"] {
+            row["name"] = json!(name);
+            shop.put("users", "1", row.clone());
+        }
+        shop.revert();
+        assert_eq!(shop.rows("codes"), codes);
+    }
+}
+
+#[test]
+fn unrelated_write_creates_no_part() {
+    assert_codes_survive(json!({}), json!({"code": null}));
+}
+
+#[test]
+fn unrelated_write_deletes_no_part() {
+    assert_codes_survive(json!({"1": {"code": 0}}), Value::Null);
+}
+
+#[test]
+fn field_of_both_merged_parts_survives() {
+    let mut shop = shop(&["users", "codes"]);
+    shop.write(json!([["users", "1", {"at": 1}], ["codes", "1", {"at": 2}]]));
+    shop.upgrade(&layout(
+        &["users"],
+        &["users", "codes"].map(|from| part(from, "users", pick("/at"))),
+    ));
+    shop.put("users", "1", json!({"at": 2, "age": 36}));
+    shop.revert();
+    assert_eq!(shop.rows("users"), json!({"1": {"at": 1}}));
+}
+
+#[test]
+fn restored_duplicate_of_a_move_is_displaced() {
+    for (other, is_backfilled) in [("0", false), ("2", false), ("2", true)] {
+        let mut shop = shop(&["users"]);
+        let mut layout = reshaped(&mut shop, rekeyed());
+        shop.code.migrate = Rc::new(|_, _, row| Some(json!({"id": row["id"], "uuid": row["id"], "mail": row["id"]})));
+        layout.contract.indexes.push(TableIndex {
+            name: "mail".into(),
+            table: "users".into(),
+            fields: vec!["/mail".into()],
+            unique: true,
+        });
+        shop.upgrade(&layout);
+        shop.put("users", "1", json!({"id": "1", "mail": other, "age": 36}));
+        shop.revert();
+        if is_backfilled {
+            shop.plan(&layout);
+            shop.settle();
+        }
+        shop.put("users", other, json!({"id": other}));
+        if !is_backfilled {
+            shop.plan(&layout);
+        }
+        shop.step(Step::Switch);
+        assert_eq!(shop.rows("users")["1"], json!({"id": "1", "mail": "1", "age": 36}));
+        assert_eq!(shop.retained(Purpose::Displaced), [format!(r#"1/mail="{other}""#)]);
+    }
+}
+
+#[test]
+fn pointers_do_not_inflate_a_remainder() {
+    let mut shop = shop(&["users"]);
+    let (name, layout) = ("n".repeat(1000), reshaped(&mut shop, layout(&["users"], &[])));
+    let fields: Value = (0..4000).map(|number| (number.to_string(), 1)).collect();
+    shop.put("users", "1", json!({&name: fields}));
+    shop.upgrade(&layout);
+    let empty = json!({name: {}});
+    let converted = empty.clone();
+    shop.code.migrate = Rc::new(move |_, _, _| Some(converted.clone()));
+    shop.put("users", "1", empty);
+    let bytes = shop.page(crate::remainders::Request::Summary).stores[0].totals.bytes;
+    assert!(bytes < crate::limits::DOCUMENT_BYTES_MAX as u64, "{bytes}");
+}
+
+#[test]
+fn purging_an_unknown_table_is_refused() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&routed());
+    shop.put("eu", "a", json!({}));
+    shop.revert();
+    let [unknown, known @ ..] = ["typo", "eu", "eu", "users"].map(|table| {
+        shop.run.control(Body::PurgeRemainders(PurgeRemainders {
+            application: "notes".into(),
+            table: Some(table.into()),
+            reverted: true,
+            displaced: true,
+        }))
+    });
+    assert_rejected(&unknown, "unknown_table", "typo");
+    assert!(known.iter().all(|it| matches!(it, Decision::Done { .. })), "{known:?}");
+}
