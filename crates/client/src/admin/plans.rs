@@ -7,13 +7,17 @@ use crate::wire::{
 };
 use crate::{Error, HttpRequest, RequestError, RetryPolicy};
 
+/// The first cluster level that has row schemas and `skip_scan`.
+const ROW_CHECKS_LEVEL: u16 = 4;
+
 impl Admin {
     /// Plans the installation or upgrade of an application. Upload its module first.
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn plan(&self, plan: &ChangePlan) -> Result<Planned, RequestError> {
-        let request = HttpRequest::post("/v1/changes", "").json(plan)?;
+        let plan = self.supported(plan.clone()).await?;
+        let request = HttpRequest::post("/v1/changes", "").json(&plan)?;
         Ok(self.http.send_explained(&request).await?.json()?)
     }
 
@@ -22,10 +26,19 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn preview(&self, plan: &ChangePlan) -> Result<PlanPreview, RequestError> {
+        let plan = self.supported(plan.clone()).await?;
         let request = HttpRequest::post("/v1/changes/dry-run", "")
-            .json(plan)?
+            .json(&plan)?
             .repeat(RetryPolicy::Freely);
         Ok(self.http.send_explained(&request).await?.json()?)
+    }
+
+    /// Omits the optional parts of a plan that a node of the cluster might reject.
+    async fn supported(&self, plan: ChangePlan) -> Result<ChangePlan, Error> {
+        if plan.has_row_checks() && self.node_status().await?.level < ROW_CHECKS_LEVEL {
+            return Ok(plan.without_row_checks());
+        }
+        Ok(plan)
     }
 
     /// Returns the complete manifest of a version that [`Admin::app`] lists.
@@ -41,7 +54,9 @@ impl Admin {
             manifest,
         });
         let mut chains = declared.chains.remove(&manifest.version).unwrap_or_default();
+        let schemas = declared.row_schemas.remove(&manifest.version).unwrap_or_default();
         for table in &mut manifest.tables {
+            table.schema = schemas.get(&table.name).and_then(|text| json::parse(text).ok());
             table.chain = chains.remove(&table.name).unwrap_or_default();
         }
         Ok(manifest)

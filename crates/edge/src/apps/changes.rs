@@ -159,8 +159,14 @@ pub(crate) async fn show(
     responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
 )]
 pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>, ApiError> {
-    let request = api.buffer_json(request, "a plan").await?;
+    let mut request = api.buffer_json(request, "a plan").await?;
     let input = service::parse_plan(&request.body)?;
+    let had_row_checks = input.has_row_checks();
+    let input = service::supported_plan(&api, input).await?;
+    if had_row_checks && !input.has_row_checks() {
+        // The request may be forwarded to a leader that runs an earlier release.
+        request.body = crate::service::Operation::encode(&input)?.body;
+    }
     service::plan(&api, Call { input, request }).await
 }
 

@@ -33,7 +33,8 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
 pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>, ApiError> {
     let request = api.buffer_json(request, "a plan").await?;
     let principal = request.principal();
-    let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;
+    let plan = service::supported_plan(&api, service::parse_plan(&request.body)?).await?;
+    let (plan, safeguards) = service::read_plan(&api, plan)?;
     if api.cluster.catalog().cluster.level == machine::Level(0) {
         api.initialized_catalog().await?;
     }

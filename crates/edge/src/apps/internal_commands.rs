@@ -14,8 +14,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// List an application's internal commands
 ///
 /// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
-/// Manifests in responses omit the fields `internal`, `endpoints` and `chain`, because released clients would reject
-/// them. This response includes all three.
+/// Manifests in responses omit the fields `internal`, `endpoints`, `chain` and a table's `schema`, because released
+/// clients would reject them. This response includes all four.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -33,6 +33,10 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
         for (table, chain) in &contract.chains {
             let tables = response.chains.entry(version.0).or_default();
             tables.insert(table.clone(), chain.iter().map(|shape| shape.0).collect());
+        }
+        for (table, schema) in &contract.row_schemas {
+            let tables = response.row_schemas.entry(version.0).or_default();
+            tables.insert(table.clone(), schema.text().to_owned());
         }
         if !contract.endpoints.is_empty() {
             response.endpoints.insert(version.0, contract.endpoints.clone());

@@ -209,6 +209,7 @@ async fn plan_options_map_to_safeguards() {
         contract: None,
         thorough: true,
         replace: false,
+        skip_scan: false,
     };
     let cases = [
         (
@@ -264,6 +265,7 @@ async fn change_record_shows_safeguards_and_revert() {
             contract: None,
             thorough: false,
             replace: false,
+            skip_scan: false,
         },
         deadline: Some(TimeMs(1005)),
         reverted: Some(AutomaticRevert {

@@ -7,7 +7,7 @@ use super::steps::{abort, activate, finalize};
 use super::{gc, preconditions};
 use crate::tables::indexes;
 use crate::{
-    ApplicationVersion, Catalog, Code, Contract, Decision, Index, Machine, Manifest, Module, PlanApplication,
+    ApplicationVersion, Catalog, Code, Contract, Decision, Feature, Index, Machine, Manifest, Module, PlanApplication,
     Safeguards, Shape, TimeMs, refused,
 };
 
@@ -17,7 +17,7 @@ pub(crate) fn force(
     catalog: &mut Catalog,
     index: Index,
     manifest: Manifest,
-    contract: Contract,
+    mut contract: Contract,
     code: Code,
 ) -> Result<Vec<Decision>, Decision> {
     let (name, to) = (manifest.application.clone(), manifest.version);
@@ -41,6 +41,9 @@ pub(crate) fn force(
         code,
         finalize: true,
     };
+    if !catalog.has(Feature::RowSchemas) {
+        contract.row_schemas.clear();
+    }
     let safeguards = Safeguards {
         contract: (!contract.is_empty()).then(|| Box::new(contract)),
         ..Safeguards::default()

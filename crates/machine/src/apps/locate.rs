@@ -40,7 +40,10 @@ pub fn locate_failure(
             Some(format!("{}/event_version", manifest.stream_pointer(stream)))
         }
         "shapes" => {
-            let (table, _) = unconverted_shape(catalog, plan, safeguards)?;
+            let table = match unconverted_shape(catalog, plan, safeguards) {
+                Some((table, _)) => table,
+                None => super::row_schemas::conflict(catalog, plan, safeguards)?.0,
+            };
             Some(format!("{}/shape", manifest.table_pointer(&table.name)))
         }
         "moves" if safeguards.replace => Some(super::replacement::check_layout(catalog, plan, safeguards).err()?.0),

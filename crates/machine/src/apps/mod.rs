@@ -18,6 +18,7 @@ pub(crate) mod removal;
 mod replacement;
 pub(crate) mod report;
 mod retained_tables;
+mod row_schemas;
 mod steps;
 pub(crate) mod verification;
 

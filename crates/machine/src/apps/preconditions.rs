@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands};
-use super::replacement;
+use super::{replacement, row_schemas};
 use crate::manifest::TableSpec;
+use crate::tables::model::schema::{Compatibility, Schema, compare_payloads};
 use crate::tables::moves;
 use crate::{
     ApplicationVersion, Break, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected,
@@ -81,7 +82,7 @@ pub(super) const PRECONDITIONS: [Precondition; 12] = [
     },
     Precondition {
         name: "schemas",
-        holds: "the schemas of existing payload versions are unchanged",
+        holds: "the schemas of existing payload versions are compatible",
         may_be_forced: true,
         check: check_schemas,
     },
@@ -298,12 +299,18 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         return Err(refused("version_reused", reason));
     }
     let was_in_force = application.was_ever_active(manifest.version);
+    // Row schemas are omitted below level 4, and by older clients.
+    let contracts = [catalog.contract(name, manifest.version), safeguards.contract.as_deref()];
+    let lacks_schemas = contracts.iter().any(|it| it.is_none_or(|it| it.row_schemas.is_empty()));
     let normalized = |contract: Option<&Contract>| {
         let mut normalized = contract.cloned().unwrap_or_default();
         // These fields are determined at planning time, so they do not identify the version.
         normalized.transform = None;
         for schema in &mut normalized.schemas {
             schema.constraints = Digest([0; 32]);
+        }
+        if lacks_schemas {
+            normalized.row_schemas.clear();
         }
         normalized
     };
@@ -362,6 +369,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
             Feature::Indexes => "the manifest declares indexes",
             Feature::Moves => "the manifest declares table moves",
             Feature::ChainedConversions => "the manifest declares a chain of conversions",
+            Feature::RowSchemas => "the manifest declares row schemas",
             Feature::Calls => "the manifest declares endpoints",
             Feature::InternalCommands => "the manifest declares internal commands",
             _ => "the manifest declares a configuration",
@@ -420,6 +428,7 @@ fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
 }
 
 /// Returns a payload schema whose constraints differ from the active version's schema for the same payload version.
+/// From level 4, a schema that accepts every earlier payload counts as unchanged.
 pub(super) fn changed_schema<'s>(
     catalog: &Catalog,
     plan: &PlanApplication,
@@ -429,7 +438,13 @@ pub(super) fn changed_schema<'s>(
     let before = catalog.contract(&before.application, before.version)?;
     safeguards.contract.as_ref()?.schemas.iter().find(|schema| {
         let known = before.schema(&schema.command, schema.version);
-        known.is_some_and(|known| known.constraints != schema.constraints && known.schema != schema.schema)
+        let is_compatible = |known: &CommandSchema| {
+            let [old, new] = [known, *schema].map(|it| Schema::parse(it.schema.as_bytes()));
+            compare_payloads(&old, &new) == Compatibility::Compatible
+        };
+        known
+            .filter(|known| known.constraints != schema.constraints && known.schema != schema.schema)
+            .is_some_and(|known| !catalog.has(Feature::RowSchemas) || !is_compatible(known))
     })
 }
 
@@ -495,10 +510,12 @@ fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     moves::check_due(catalog, plan, safeguards).map_err(|(_, refusal)| refusal)
 }
 
-/// Checks that the new version can read every shape in which rows of its existing tables may be stored.
+/// Checks that the new version can read every shape in which rows of its existing tables may be stored, and that its
+/// row schemas do not require a new shape.
 fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
     let Some((table, shape)) = unconverted_shape(catalog, plan, safeguards) else {
-        return Ok(());
+        let conflict = row_schemas::conflict(catalog, plan, safeguards);
+        return conflict.map_or(Ok(()), |(_, reason)| Err(refused("shape_not_converted", reason)));
     };
     let reason = format!(
         "table {} may contain rows of shape {shape}, but version {} writes shape {} and does not declare a \

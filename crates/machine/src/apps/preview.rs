@@ -87,6 +87,8 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_skipped_moves(catalog, before, plan, safeguards, &mut checks);
+        let schemas = super::row_schemas::warnings(catalog, plan, safeguards).into_iter();
+        checks.extend(schemas.map(|what| warning("row_schemas", what)));
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
         report_unknown_differences(before, plan, safeguards, &mut checks);

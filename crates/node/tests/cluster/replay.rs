@@ -398,6 +398,7 @@ fn replay_reports_automatic_revert() {
                 contract: None,
                 thorough: false,
                 replace: false,
+                skip_scan: false,
             },
         });
         let change = match world.propose(&[&a], guarded).await {

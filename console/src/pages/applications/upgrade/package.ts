@@ -122,18 +122,22 @@ async function inlineSchema(reader: PackageReader, entry: Record<string, unknown
   if (entry.schema != null) {
     throw new Error("A schema has both `file` and `schema`. Remove one of them.");
   }
+  entry.schema = await readSchema(reader, file);
+  delete entry.file;
+}
+
+async function readSchema(reader: PackageReader, file: string): Promise<unknown> {
   const bytes = await reader.read("schema", file, SCHEMA_BYTES_MAX, {
     missing: "Add it with “Choose files”, or choose a directory that contains it.",
     large: "Shorten it.",
   });
   const text = decode(bytes, file, true);
   try {
-    entry.schema = parseExact(text);
+    return parseExact(text);
   } catch (error) {
     const reason = text.startsWith("\ufeff") ? "It starts with a byte order mark." : messageOf(error);
     throw new Error(`The schema \`${file}\` is not valid JSON. ${reason}`, { cause: error });
   }
-  delete entry.file;
 }
 
 async function readModule(reader: PackageReader, name: unknown): Promise<Package["module"]> {
@@ -167,6 +171,11 @@ export async function readPackage(source: Source, directory: string, isNative: b
   for (const [outer, { schemas }] of objectsIn(manifest.commands).entries()) {
     for (const [inner, entry] of objectsIn(schemas).entries()) {
       await inlineSchema(reader, entry).catch(failAt(`/manifest/commands/${outer}/schemas/${inner}/file`));
+    }
+  }
+  for (const [position, table] of objectsIn(manifest.tables).entries()) {
+    if (typeof table.schema === "string") {
+      table.schema = await readSchema(reader, table.schema).catch(failAt(`/manifest/tables/${position}/schema`));
     }
   }
   const module = isNative ? undefined : await readModule(reader, manifest.module).catch(failAt("/manifest/module"));

@@ -56,11 +56,19 @@ crate::wire::v1::schema::shown_as!(Manifest as "Manifest" in AppManifest);
 
 impl Manifest {
     /// Parses a `manifest.toml` that has only these fields. [`AppManifest::from_toml`] accepts every manifest.
+    /// Row schemas are ignored, because the SDKs add them to the manifests of existing applications.
     ///
     /// # Errors
     /// Returns an error with the line number and reason if `text` is not a valid manifest.
     pub fn from_toml(text: &str) -> Result<Manifest, ManifestError> {
-        toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
+        toml::from_str(text).or_else(|error| {
+            let complete = AppManifest::from_toml(text)?.without_row_schemas();
+            let manifest = Manifest::from(complete.clone());
+            if AppManifest::from(manifest.clone()) != complete {
+                return Err(ManifestError(error.to_string()));
+            }
+            Ok(manifest)
+        })
     }
 }
 
@@ -172,6 +180,7 @@ impl From<TableSpec> for TableDeclaration {
             shape: table.shape,
             converts: table.converts,
             chain: Vec::new(),
+            schema: None,
             indexes: table.indexes,
         }
     }
@@ -284,13 +293,13 @@ impl From<Manifest> for ExtendedManifest {
 }
 
 impl ExtendedManifest {
-    /// Parses `manifest.toml`.
+    /// Parses `manifest.toml`. Row schemas are ignored.
     ///
     /// # Errors
     /// Returns an error with the line number and reason if `text` is not a valid manifest, and an error if it has
     /// fields that only [`AppManifest`] can represent.
     pub fn from_toml(text: &str) -> Result<ExtendedManifest, ManifestError> {
-        AppManifest::from_toml(text)?.try_into()
+        AppManifest::from_toml(text)?.without_row_schemas().try_into()
     }
 }
 

@@ -64,6 +64,7 @@ impl From<PlanRequest> for ChangePlan {
             rehearse: plan.rehearse,
             verify_data: plan.verify_data,
             replace: false,
+            skip_scan: false,
         }
     }
 }
@@ -131,10 +132,11 @@ impl TryFrom<ChangePlan> for ExtendedPlanRequest {
             rehearse,
             verify_data,
             replace,
+            skip_scan,
         } = plan;
-        if replace {
+        if replace || skip_scan {
             return Err(ManifestError(
-                "`replace` was added after release 0.3.0; use `ChangePlan`".to_owned(),
+                "`replace` and `skip_scan` were added after release 0.3.0; use `ChangePlan`".to_owned(),
             ));
         }
         let extended = ExtendedManifest::try_from(manifest)?;

@@ -10,7 +10,7 @@ use client::wire::{self, CodeSource, Named, VersionInfo};
 use machine::manifest::{CommandSpec, Error, TableSpec};
 use machine::{
     ApplicationVersion, CommandSchema, Contract, DeclaredDifference, Digest, Downcast, EVENT_VERSION_FIRST,
-    EventContract, Manifest, MeterNumber, ParseExpectedError, Shape, TableIndex, Upcast, Version,
+    EventContract, Manifest, MeterNumber, ParseExpectedError, RowSchema, Shape, TableIndex, Upcast, Version,
 };
 
 use crate::codes::ApiError;
@@ -62,6 +62,7 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
         internal: manifest.internal_commands(),
         endpoints: manifest.endpoints.clone(),
         chains: manifest.tables.iter().filter_map(chain_of).collect(),
+        row_schemas: manifest.tables.iter().filter_map(row_schema_of).collect(),
         config: if manifest.config.is_empty() {
             String::new()
         } else {
@@ -109,6 +110,10 @@ fn schemas_of(command: &wire::CommandDeclaration) -> impl Iterator<Item = Comman
 
 fn chain_of(table: &wire::TableDeclaration) -> Option<(String, Vec<Shape>)> {
     (!table.chain.is_empty()).then(|| (table.name.clone(), table.chain.iter().copied().map(Shape).collect()))
+}
+
+fn row_schema_of(table: &wire::TableDeclaration) -> Option<(String, RowSchema)> {
+    Some((table.name.clone(), RowSchema::new(table.schema.as_ref()?.to_string())))
 }
 
 fn indexes_of(table: &wire::TableDeclaration) -> impl Iterator<Item = TableIndex> {

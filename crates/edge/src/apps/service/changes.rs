@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
-use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step, change};
+use machine::{Body, ChangeId, ChangeStep, Feature, PlanApplication, PlanWithSafeguards, Safeguards, Step, change};
 use serde::{Deserialize, Serialize};
 
 use crate::apps::{convert, manifest_depth, programs, rehearsal, step_preview};
@@ -14,7 +14,7 @@ use crate::tables::overlapping_moves;
 
 /// The expected form of a plan, for error messages.
 const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
-     \"allow_breaking\", \"rehearse\", \"verify_data\", \"replace\"}";
+     \"allow_breaking\", \"rehearse\", \"verify_data\", \"replace\", \"skip_scan\"}";
 
 /// The steps that a client may request, by name. The switch to the new version is not among them, because only the
 /// cluster initiates it.
@@ -75,6 +75,21 @@ pub(crate) fn parse_plan(body: &Bytes) -> Result<ChangePlan, ApiError> {
     parse(body, PLAN_FORM).map_err(|error| error.with_pointer(locate_error::<ChangePlan>(body)))
 }
 
+/// Omits the optional parts of a plan that the cluster's level does not support.
+pub(crate) async fn supported_plan(api: &Api, plan: ChangePlan) -> Result<ChangePlan, ApiError> {
+    if !plan.has_row_checks() || api.cluster.catalog().has(Feature::RowSchemas) {
+        return Ok(plan);
+    }
+    // This node may not have applied the current level yet.
+    api.initialized_catalog().await?;
+    let (_, catalog) = api.fresh_catalog().await?;
+    Ok(if catalog.has(Feature::RowSchemas) {
+        plan
+    } else {
+        plan.without_row_checks()
+    })
+}
+
 /// Validates a plan, and converts it to the form that the log stores.
 pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication, Safeguards), ApiError> {
     manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
@@ -109,6 +124,7 @@ pub(crate) fn read_plan(api: &Api, plan: ChangePlan) -> Result<(PlanApplication,
         contract: contract.map(Box::new),
         thorough: false,
         replace: plan.replace,
+        skip_scan: plan.skip_scan,
     };
     // `thorough` matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();

@@ -31,6 +31,7 @@ const ON_TRAP: Safeguards = Safeguards {
     contract: None,
     thorough: false,
     replace: false,
+    skip_scan: false,
 };
 
 #[test]
@@ -62,6 +63,7 @@ fn plan_rejection_matches_first_failed_check() {
         contract: None,
         thorough: false,
         replace: false,
+        skip_scan: false,
     };
     let good = plan_of(Run::manifest(2, 1, &[]), false);
     for (plan, safeguards, refused) in [
@@ -168,6 +170,7 @@ fn preview_lists_steps_and_revert_conditions() {
         contract: None,
         thorough: false,
         replace: false,
+        skip_scan: false,
     };
     let reshaping = plan_of(Run::manifest(2, 2, &[1]), false);
     let upgrade = preview_of(&run, &reshaping, safeguard_state);

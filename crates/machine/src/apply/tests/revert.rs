@@ -12,6 +12,7 @@ const ON_TRAP: Safeguards = Safeguards {
     contract: None,
     thorough: false,
     replace: false,
+    skip_scan: false,
 };
 
 fn after_refusals(max: u64) -> Safeguards {
@@ -32,6 +33,7 @@ fn within(milliseconds: u64) -> Safeguards {
         contract: None,
         thorough: false,
         replace: false,
+        skip_scan: false,
     }
 }
 

@@ -109,6 +109,7 @@ impl Contract {
         // The first match is returned, so the highest level comes first.
         let needs = [
             (!self.chains.is_empty(), Feature::ChainedConversions),
+            (!self.row_schemas.is_empty(), Feature::RowSchemas),
             (!self.endpoints.is_empty(), Feature::Calls),
             (!self.internal.is_empty(), Feature::InternalCommands),
             (!self.indexes.is_empty(), Feature::Indexes),
@@ -224,6 +225,7 @@ impl Contract {
         self.check_differences()?;
         self.check_endpoints()?;
         self.check_chains(manifest)?;
+        self.check_row_schemas(manifest)?;
         if let Some(name) = self.internal.iter().find(|name| manifest.command(name).is_none()) {
             return Err(Error::new(
                 "/commands",
@@ -313,6 +315,25 @@ impl Contract {
         let same = |other: &&CommandSchema| other.command == *command && other.version == *version;
         if self.schemas.iter().filter(same).count() > 1 {
             return refuse("another schema is declared for the same version");
+        }
+        Ok(())
+    }
+
+    fn check_row_schemas(&self, manifest: &Manifest) -> Result<(), Error> {
+        let (mut bytes, max) = (0, limits::ROW_SCHEMAS_BYTES_MAX);
+        for (table, schema) in &self.row_schemas {
+            let text = schema.text();
+            bytes += text.len();
+            let reason = if manifest.table(table).is_none() {
+                format!("table {table:?} has a schema, but is not listed under `tables`")
+            } else if bytes > max {
+                format!("its row schemas exceed the total limit of {max} bytes: shorten or omit some of them")
+            } else if !json::is_object(text.as_bytes()) && !matches!(text, "true" | "false") {
+                format!("the schema of table {table} must be an object or a boolean: replace a path with its content")
+            } else {
+                continue;
+            };
+            return Err(Error::new(manifest.table_pointer(table) + "/schema", reason));
         }
         Ok(())
     }

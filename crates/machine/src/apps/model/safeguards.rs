@@ -28,7 +28,7 @@ pub struct Safeguards {
     /// The version's contract, which is stored with the version once it is planned.
     ///
     /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
-    /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints) and 17 (chains).
+    /// (moves), 14 (configuration), 15 (internal commands), 16 (endpoints), 17 (chains) and 19 (row schemas).
     pub contract: Option<Box<Contract>>,
     /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
     /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
@@ -36,6 +36,8 @@ pub struct Safeguards {
     pub thorough: bool,
     /// Tag 18: whether the version replaces the new version of the application's open change.
     pub replace: bool,
+    /// Tag 20: whether to switch without the default check of the stored rows.
+    pub skip_scan: bool,
 }
 
 impl Safeguards {
@@ -51,6 +53,7 @@ impl Safeguards {
             self.contract.as_deref().and_then(Contract::needs),
             self.differences_need(),
             self.replace.then_some(Feature::Replacements),
+            self.skip_scan.then_some(Feature::RowChecks),
         ];
         needs.into_iter().flatten().max_by_key(|feature| feature.level())
     }
@@ -79,6 +82,7 @@ impl Codec for Safeguards {
             contract,
             thorough,
             replace,
+            skip_scan,
         } = self;
         let nothing = Contract::default();
         let parts = contract.as_deref().unwrap_or(&nothing);
@@ -101,6 +105,8 @@ impl Codec for Safeguards {
             (16, unless_default(&parts.endpoints)),
             (17, unless_default(&parts.chains)),
             (18, replace.then(Vec::new)),
+            (19, unless_default(&parts.row_schemas)),
+            (20, skip_scan.then(Vec::new)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -136,6 +142,8 @@ impl Codec for Safeguards {
                 16 => safeguards.contract.get_or_insert_default().endpoints = Codec::decode(reader)?,
                 17 => safeguards.contract.get_or_insert_default().chains = Codec::decode(reader)?,
                 18 => safeguards.replace = true,
+                19 => safeguards.contract.get_or_insert_default().row_schemas = Codec::decode(reader)?,
+                20 => safeguards.skip_scan = true,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -331,6 +339,7 @@ mod tests {
                                 .into_iter()
                                 .collect(),
                             internal: refusals_max.map(|_| "release".into()).into_iter().collect(),
+                            row_schemas: [("accounts".into(), crate::RowSchema::new("{}".into()))].into(),
                             chains: refusals_max
                                 .map(|_| ("accounts".into(), vec![crate::Shape(1)]))
                                 .into_iter()
@@ -360,6 +369,7 @@ mod tests {
                     }),
                     thorough: refusals_max.is_some(),
                     replace: revert_on_trap,
+                    skip_scan: revert_on_trap,
                 };
                 assert_eq!(Safeguards::from_bytes(&safeguards.to_bytes()), Ok(safeguards));
             }

@@ -179,6 +179,8 @@ pub(crate) struct CommandContext<'a> {
     /// Pending index, move and timer updates. Boxed because few commands have any.
     indexing: Option<Box<Indexing>>,
     writes_allowed: bool,
+    /// Whether the current write is a copy, which replaces undeclared fields too.
+    is_copying: bool,
     time: TimeMs,
     expiry_clock: ExpiryClock,
     index: Index,
@@ -206,6 +208,7 @@ impl<'a> CommandContext<'a> {
             effects: Effects::default(),
             indexing: None,
             writes_allowed: true,
+            is_copying: false,
             time,
             expiry_clock: ExpiryClock::at(time),
             index,
@@ -557,6 +560,8 @@ impl Context for CommandContext<'_> {
         }
         self.charge(key.len() + document.len())?;
         let at = RowId::new(table, id, key);
+        let merged = self.with_undeclared(at, shape, document)?;
+        let document = merged.as_deref().unwrap_or(document);
         let reverted = self.require_revertible(at, document, shape)?;
         let row = Row {
             shape,

@@ -53,7 +53,7 @@ impl CommandContext<'_> {
         // The size limit of a command does not apply, because one source entry can contain many commands.
         self.effects.bytes = 0;
         let image = self.as_written(table, key, image)?;
-        self.put(table, key, &image.document)?;
+        self.put_copy(table, key, &image.document)?;
         if let Some(at) = image.expires_at {
             let (id, _) = self.tables.find(table)?;
             self.set_expiry(id, key, Some(at.0.to_string().as_bytes()))?;

@@ -545,6 +545,7 @@ fn plan_with_safeguards() -> PlanWithSafeguards {
             contract: None,
             thorough: false,
             replace: false,
+            skip_scan: false,
         },
     }
 }

@@ -75,6 +75,7 @@ fn values_of(store: &Store, key: &Bytes, record: &[u8]) -> Result<Vec<Value>, St
             let group: Group = decode(key, record)?;
             (group.key, group.items, group.is_rewritten)
         }
+        Contents::Fields { .. } => return Ok(Vec::new()),
         Contents::Displaced { .. } => {
             let displaced: Displaced = decode(key, record)?;
             (table, version) = (displaced.table, displaced.version);

@@ -3,6 +3,7 @@
 //! Commands maintain the records (`command::context`). This module creates and removes their stores as changes
 //! progress, and lists their contents.
 
+pub(crate) mod fields;
 mod listing;
 mod removal;
 pub(crate) mod stores;

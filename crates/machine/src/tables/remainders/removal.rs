@@ -33,7 +33,7 @@ impl Machine {
         }
         let (mut empty, mut discarded, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for store in catalog.stores(name) {
-            if is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
+            if store.is_marker() || is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
                 needed.push(store);
             } else if Totals::load(state, store.id)?.records == 0 {
                 empty.push(store);
@@ -81,6 +81,7 @@ impl Machine {
                         purge.reverted && store.rows_of().is_none_or(|id| !catalog.keeps_rows(name, id))
                     }
                     Some(Purpose::Displaced) => purge.displaced,
+                    None if store.is_marker() => purge.reverted,
                     Some(Purpose::Active | Purpose::Previous) | None => false,
                 }
         };

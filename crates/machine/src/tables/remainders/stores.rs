@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Contents, Purpose, Store};
+use super::{Contents, Purpose, Store, fields};
 use crate::{Catalog, Feature, RunningMoves, Shape, TableId, Upgrade, Version};
 
-fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) {
+pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) {
     let (id, table) = (catalog.table_next, table.to_owned());
     catalog.table_next.0 += 1;
     let stores = catalog.remainders.entry(name.to_owned()).or_default();
@@ -22,7 +22,7 @@ fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, content
     });
 }
 
-fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
+pub(super) fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
     catalog.remainders.get_mut(name).into_iter().flatten()
 }
 
@@ -93,6 +93,7 @@ pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
     let Some(upgrade) = upgrade.filter(|_| catalog.has(Feature::Remainders)).cloned() else {
         return;
     };
+    fields::open(catalog, &upgrade);
     for table in reshaped(catalog, &upgrade) {
         for (shape, version) in [(table.from, upgrade.from.unwrap_or_default()), (table.to, upgrade.to)] {
             let (rows_of, successor) = (table.id, None);
@@ -113,6 +114,7 @@ pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
 
 /// Discards the values of the shapes that a finalized upgrade has replaced.
 pub(crate) fn close_shapes(catalog: &mut Catalog, upgrade: &Upgrade) {
+    fields::close(catalog, upgrade);
     for table in reshaped(catalog, upgrade) {
         for store in stores_mut(catalog, &upgrade.application) {
             if let Contents::Shape {
@@ -220,7 +222,7 @@ impl Catalog {
     pub fn purpose_of(&self, name: &str, store: &Store) -> Option<Purpose> {
         let moving = self.moving(name);
         match store.contents {
-            Contents::Shape { successor: Some(_), .. } => None,
+            Contents::Shape { successor: Some(_), .. } | Contents::Fields { .. } => None,
             Contents::Shape { rows_of, shape, .. } => {
                 let application = self.applications.get(name)?;
                 let reads = |version: Option<Version>| {

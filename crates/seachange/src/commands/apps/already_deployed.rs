@@ -56,10 +56,18 @@ fn is_same(manifest: &AppManifest, code: &CodeSource, package: &Package) -> bool
         (CodeSource::Native, PackagedCode::Native) => true,
         (CodeSource::Module { .. }, PackagedCode::Native) | (CodeSource::Native, PackagedCode::Module(_)) => false,
     };
+    // Row schemas are omitted below level 4, and by older clients.
+    let mut both = [manifest.clone(), package.manifest.clone()];
+    if both
+        .iter()
+        .any(|it| it.tables.iter().all(|table| table.schema.is_none()))
+    {
+        both = both.map(AppManifest::without_row_schemas);
+    }
     let contract = |manifest| edge::read_contract(manifest).ok().map(Option::unwrap_or_default);
     has_code
         && edge::read_manifest(manifest.clone()) == edge::read_manifest(package.manifest.clone())
-        && contract(manifest) == contract(&package.manifest)
+        && contract(&both[0]) == contract(&both[1])
 }
 
 #[cfg(test)]

@@ -72,6 +72,9 @@ pub struct UpgradeArguments {
     /// succeed
     #[arg(long)]
     pub verify_data: bool,
+    /// Switch without first checking that the new version can read every stored row
+    #[arg(long, conflicts_with = "verify_data")]
+    pub skip_scan: bool,
     #[command(flatten)]
     pub rehearsal: RehearsalFlags,
     /// Abort the upgrade after the rehearsal instead of switching (exit code 5: some commands had different results)
@@ -139,6 +142,7 @@ impl UpgradeArguments {
             rehearse: self.rehearsal.into_request(),
             verify_data: self.verify_data,
             replace: self.replace,
+            skip_scan: self.skip_scan,
         };
         if let Some(app) = app
             && let Some(again) = already_deployed::find(&admin, app, &package).await?

@@ -62,6 +62,8 @@ pub struct PlanOptions {
     pub verify_data: bool,
     /// Replace the new version of the application's open change.
     pub replace: bool,
+    /// Switch without the default check of the stored rows.
+    pub skip_scan: bool,
 }
 
 impl PlanOptions {
@@ -75,6 +77,7 @@ impl PlanOptions {
         rehearse: None,
         verify_data: false,
         replace: false,
+        skip_scan: false,
     };
 }
 
@@ -175,6 +178,12 @@ impl Package {
                 schema.schema = read_schema(&directory.join(name)).map_err(locate)?;
             }
         }
+        for (position, table) in manifest.tables.iter_mut().enumerate() {
+            if let Some(serde_json::Value::String(name)) = &table.schema {
+                let locate = |error| file.locate(&format!("/tables/{position}/schema"), error);
+                table.schema = Some(read_schema(&directory.join(name)).map_err(locate)?);
+            }
+        }
         let code = if native {
             PackagedCode::Native
         } else {
@@ -189,12 +198,16 @@ impl Package {
         })
     }
 
-    /// Creates a package from a manifest and module that are embedded in the binary.
+    /// Creates a package from a manifest and module that are embedded in the binary. Row schemas in separate files are
+    /// omitted.
     ///
     /// # Errors
     /// The manifest is invalid.
     pub fn embedded(manifest: &str, module: &[u8]) -> anyhow::Result<Package> {
-        let manifest = AppManifest::from_toml(manifest).context("invalid embedded manifest")?;
+        let mut manifest = AppManifest::from_toml(manifest).context("invalid embedded manifest")?;
+        for table in &mut manifest.tables {
+            table.schema.take_if(|schema| schema.is_string());
+        }
         Ok(Package::new(manifest, PackagedCode::Module(module.to_vec())))
     }
 
@@ -230,6 +243,7 @@ impl Package {
         plan.rehearse = options.rehearse.clone();
         plan.verify_data = options.verify_data;
         plan.replace = options.replace;
+        plan.skip_scan = options.skip_scan;
         plan
     }
 }
@@ -273,8 +287,7 @@ fn missing_module() -> CliError {
 
 fn read_schema(path: &Path) -> Result<serde_json::Value, CliError> {
     let cannot = |reason: String| {
-        let remedy = "Each entry under a command's `schemas` must name a JSON Schema file, with a path relative to the \
-             manifest.";
+        let remedy = "Name a JSON Schema file, with a path relative to the manifest.";
         CliError::failed(format!("cannot read the schema {}: {reason}", path.display()), remedy)
     };
     let bytes = std::fs::metadata(path)

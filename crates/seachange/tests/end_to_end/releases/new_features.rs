@@ -131,6 +131,11 @@ const STEPS: &[Step] = &[
         run: |cluster| Box::pin(replace_version(cluster)),
     },
     Step {
+        name: "schemas",
+        features: &[Feature::RowSchemas, Feature::RowChecks],
+        run: |cluster| Box::pin(compare_schemas(cluster)),
+    },
+    Step {
         name: "malformed",
         features: &[Feature::MalformedTimers],
         run: |cluster| Box::pin(fail_malformed_timer(cluster)),
@@ -295,6 +300,37 @@ async fn replace_version(cluster: &mut LocalCluster) {
     line.ok(&["send", "savings", "open", r#"{"id":"b","owner":"Ada L","balance":8}"#]);
     line.ok(&["change", "revert", &change]);
     assert_eq!(json_of(&line.ok(&["get", "savings", "accounts", "b"]))["balance"], 8);
+}
+
+/// Gives the second ledger row schemas, and leaves the marker of a reverted version's field.
+async fn compare_schemas(cluster: &mut LocalCluster) {
+    let line = CommandLine::of(cluster);
+    let fields = [
+        (6, r#""balance":{"type":"integer"}"#),
+        (7, r#""balance":{"type":"number"}"#),
+        (8, r#""balance":{"type":"integer"},"note":{}"#),
+    ];
+    let packages = fields.map(|(version, fields)| {
+        let package = crate::tables::package("ledger-1", "ledger.wasm", |manifest| {
+            manifest
+                .replace("\"ledger\"", "\"savings\"")
+                .replace("ledger.transfers", "savings.transfers")
+                .replace("version = 1", &format!("version = {version}"))
+                .replace("name = \"accounts\"", "name = \"accounts\"\nschema = \"row.json\"")
+        });
+        let schema = format!(r#"{{"type":"object","properties":{{"owner":{{}},{fields}}}}}"#);
+        std::fs::write(package.path().join("row.json"), schema).unwrap();
+        package
+    });
+    let [first, wider, optional] = packages.each_ref().map(|it| it.path().to_str().unwrap());
+    // The repetition must recognize the version.
+    for _ in 0..2 {
+        line.ok(&["app", "upgrade", "savings", first, "--finalize"]);
+    }
+    let refused = line.fails(6, &["app", "upgrade", "savings", wider]);
+    assert!(refused.contains("/balance"), "{refused}");
+    let change = line.json(&["app", "upgrade", "savings", optional, "--skip-scan"]);
+    line.ok(&["change", "revert", &change["id"].to_string()]);
 }
 
 /// Leaves a failed timer whose command refuses its payload as the SDKs do if they cannot parse it.

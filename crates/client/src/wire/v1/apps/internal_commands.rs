@@ -18,4 +18,8 @@ pub struct InternalCommands {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BTreeMap<String, Vec<u16>>>))]
     pub chains: BTreeMap<u32, BTreeMap<String, Vec<u16>>>,
+    /// The `schema` of each table as JSON text, by application version. Versions and tables without one are omitted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BTreeMap<String, String>>))]
+    pub row_schemas: BTreeMap<u32, BTreeMap<String, String>>,
 }

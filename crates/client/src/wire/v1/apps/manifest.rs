@@ -89,6 +89,13 @@ impl AppManifest {
         toml::from_str(text).map_err(|error| ManifestError(error.to_string()))
     }
 
+    /// Returns the manifest without the schemas of its tables.
+    #[must_use]
+    pub fn without_row_schemas(mut self) -> Self {
+        self.tables.iter_mut().for_each(|table| table.schema = None);
+        self
+    }
+
     /// Returns the names of the commands that only the application's timers and calls can run.
     #[must_use]
     pub fn internal_commands(&self) -> BTreeSet<String> {
@@ -261,6 +268,11 @@ pub struct TableDeclaration {
     /// `GET /v1/apps/{app}/internal-commands`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chain: Vec<u16>,
+    /// A JSON Schema of the table's rows. In `manifest.toml`, it can also be the path of a file, relative to the manifest.
+    /// Ignored below level 4. Responses omit this field; see `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "json::field::optional_value")]
+    pub schema: Option<serde_json::Value>,
     /// The table's secondary indexes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<IndexSpec>,
@@ -275,6 +287,7 @@ impl TableDeclaration {
             shape,
             converts: Vec::new(),
             chain: Vec::new(),
+            schema: None,
             indexes: Vec::new(),
         }
     }
@@ -425,6 +438,17 @@ mod tests {
         let released: crate::wire::Manifest = serde_json::from_str(&json).unwrap();
         assert_eq!(released, manifest.clone().into());
         assert_eq!(AppManifest::from(released), manifest);
+    }
+
+    #[test]
+    fn released_types_ignore_row_schemas() {
+        use crate::wire::{ExtendedManifest, Manifest};
+        let plain = "application = 'a'\nversion = 1\n[[tables]]\nname = 't'";
+        let expected = Manifest::from_toml(plain).unwrap();
+        let text = format!("{plain}\nschema = 't.json'");
+        assert_eq!(Manifest::from_toml(&text).unwrap(), expected);
+        assert_eq!(ExtendedManifest::from_toml(&text).unwrap().manifest, expected);
+        assert!(Manifest::from_toml(&format!("{text}\nchain = [1]")).is_err());
     }
 
     #[test]

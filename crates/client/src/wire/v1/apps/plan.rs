@@ -47,6 +47,9 @@ pub struct ChangePlan {
     /// target and its safeguards. Both versions must have the same tables, shapes and moves. Requires level 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace: bool,
+    /// Whether to switch without the default check of the stored rows. Ignored below level 4, which has no such check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_scan: bool,
 }
 
 impl ChangePlan {
@@ -64,6 +67,21 @@ impl ChangePlan {
             rehearse: None,
             verify_data: false,
             replace: false,
+            skip_scan: false,
         }
+    }
+
+    /// Returns whether the plan has row schemas or `skip_scan`, which are omitted below level 4.
+    #[must_use]
+    pub fn has_row_checks(&self) -> bool {
+        self.skip_scan || self.manifest.tables.iter().any(|table| table.schema.is_some())
+    }
+
+    /// Returns the plan without row schemas and `skip_scan`, which nodes up to release 0.3.0 reject.
+    #[must_use]
+    pub fn without_row_checks(mut self) -> Self {
+        self.manifest = self.manifest.without_row_schemas();
+        self.skip_scan = false;
+        self
     }
 }

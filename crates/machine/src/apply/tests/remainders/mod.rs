@@ -5,6 +5,7 @@ mod moves;
 mod parts;
 mod property;
 mod relinking;
+mod schemas;
 mod shapes;
 mod transfer;
 
@@ -103,6 +104,7 @@ struct Layout {
     tables: Vec<TableSpec>,
     contract: Contract,
     replace: bool,
+    finalize: bool,
 }
 
 impl Layout {
@@ -221,7 +223,7 @@ impl Shop {
                 }
             }
         }
-        let (code, finalize) = (Code::Native, false);
+        let (code, finalize) = (Code::Native, layout.finalize);
         self.run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest,
@@ -230,7 +232,7 @@ impl Shop {
             },
             safeguards: Safeguards {
                 contract: Some(Box::new(contract)),
-                revert_on_trap: self.version > 1 && !layout.replace,
+                revert_on_trap: self.version > 1 && !layout.replace && !finalize,
                 replace: layout.replace,
                 ..Safeguards::default()
             },

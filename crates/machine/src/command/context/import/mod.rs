@@ -41,7 +41,7 @@ impl CommandContext<'_> {
                 ImportResult::Same
             }),
             Some(document) => {
-                self.put(table, key, &document)?;
+                self.put_copy(table, key, &document)?;
                 self.allow_imported_duplicates();
                 if let Some(until) = until {
                     self.set_expiry(id, key, Some(until.0.to_string().as_bytes()))?;

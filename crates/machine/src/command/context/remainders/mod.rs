@@ -2,6 +2,7 @@
 //! [`CommandContext::write_row`]. The resulting writes do not count towards the command's size limit.
 
 mod displaced;
+mod schemas;
 mod shapes;
 
 use bytes::Bytes;

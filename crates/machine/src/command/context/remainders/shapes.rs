@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use super::schemas::without_violations;
 use super::{RowId, attempt};
 use crate::command::context::CommandContext;
 use crate::tables::model::remainders::Store;
@@ -84,7 +85,8 @@ impl<'a> CommandContext<'a> {
         shape: Shape,
         slots: &[Slot<'_>],
     ) -> Result<(Bytes, Vec<Item>), Misuse> {
-        let (mut document, mut displaced) = (Some(self.converted(reader, at, row, shape)?), Vec::new());
+        let converted = self.converted(reader, at, row, shape)?;
+        let (mut document, mut displaced) = (Some(converted.clone()), Vec::new());
         let slots = slots.iter().filter(|_| row.shape != shape);
         for slot in slots.clone().filter(|slot| slot.shape != shape) {
             if slot.live().is_some_and(|remainder| !remainder.covers.contains(&shape))
@@ -104,7 +106,11 @@ impl<'a> CommandContext<'a> {
             displaced.extend(split.displaced);
             document = patch::restore(document, &split.kept, &mut displaced);
         }
-        Ok((document.unwrap_or_default(), displaced))
+        let mut document = document.unwrap_or_default();
+        if let Some(schema) = self.schema_of(reader, at.table, shape) {
+            document = without_violations(schema, converted, document, &mut displaced);
+        }
+        Ok((document, displaced))
     }
 
     /// Returns the effect that the remainder of a third shape has in `shape`. Without it, a version that follows a

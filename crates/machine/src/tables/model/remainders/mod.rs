@@ -10,7 +10,7 @@ pub(crate) mod rows;
 
 use bytes::Bytes;
 
-use crate::{RunningMoves, Shape, TableId, Version, record, variants};
+use crate::{RowSchema, RunningMoves, Shape, TableId, Version, record, variants};
 
 /// A table of remainders.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,18 +51,29 @@ pub enum Contents {
     },
     /// Values that were replaced by a later write of another version. They are never restored.
     Displaced { rows_of: TableId },
+    /// A marker without records: rows of `shape` may have fields of `schema` that other versions must preserve.
+    Fields {
+        rows_of: TableId,
+        shape: Shape,
+        schema: RowSchema,
+        /// The schemas from which later, finalized versions have dropped fields.
+        superseded: Vec<RowSchema>,
+    },
 }
 variants!(Contents {
     1 Shape { rows_of, shape, successor },
     2 Moved { moves, target, restored },
     3 Displaced { rows_of },
+    4 Fields { rows_of, shape, schema, superseded },
 });
 
 impl Store {
     /// Returns the table whose row keys identify the store's records. A store of moves has several such tables.
     pub(crate) fn rows_of(&self) -> Option<TableId> {
         match self.contents {
-            Contents::Shape { rows_of, .. } | Contents::Displaced { rows_of } => Some(rows_of),
+            Contents::Shape { rows_of, .. } | Contents::Displaced { rows_of } | Contents::Fields { rows_of, .. } => {
+                Some(rows_of)
+            }
             Contents::Moved { .. } => None,
         }
     }
@@ -70,29 +81,33 @@ impl Store {
     pub(crate) fn shape(&self) -> Option<Shape> {
         match self.contents {
             Contents::Shape { shape, .. } => Some(shape),
-            Contents::Moved { .. } | Contents::Displaced { .. } => None,
+            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
         }
     }
 
     pub(crate) fn successor(&self) -> Option<Shape> {
         match self.contents {
             Contents::Shape { successor, .. } => successor,
-            Contents::Moved { .. } | Contents::Displaced { .. } => None,
+            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
         }
     }
 
     pub(crate) fn moves(&self) -> Option<&RunningMoves> {
         match &self.contents {
             Contents::Moved { moves, .. } => Some(moves),
-            Contents::Shape { .. } | Contents::Displaced { .. } => None,
+            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
         }
     }
 
     pub(crate) fn target(&self) -> Option<TableId> {
         match self.contents {
             Contents::Moved { target, .. } => target,
-            Contents::Shape { .. } | Contents::Displaced { .. } => None,
+            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
         }
+    }
+
+    pub(crate) fn is_marker(&self) -> bool {
+        matches!(self.contents, Contents::Fields { .. })
     }
 
     pub(crate) fn is_displaced(&self) -> bool {

@@ -1,0 +1,210 @@
+//! Tests of row schemas in plans and in writes.
+
+use super::*;
+use crate::{CommandSchema, RowSchema, limits};
+
+fn object(properties: Value) -> Value {
+    json!({"type": "object", "properties": properties})
+}
+
+fn declaring(shape: u16, properties: Value) -> Layout {
+    let mut layout = Layout::new(&[table("t", shape, &Vec::from_iter(1..shape))], &[]);
+    layout.contract.row_schemas = [("t".into(), RowSchema::new(object(properties).to_string()))].into();
+    layout
+}
+
+/// Returns a layout with one optional field for each letter.
+fn fields(letters: &str) -> Layout {
+    declaring(1, letters.chars().map(|it| (it.to_string(), json!({}))).collect())
+}
+
+fn statuses(shape: u16, values: &[u8]) -> Layout {
+    declaring(shape, json!({"a": {}, "b": {}, "status": {"enum": values}}))
+}
+
+/// Returns a shop whose conversions keep only the field `a`.
+fn deployed(layout: &Layout) -> Shop {
+    let migrate: Migrate = Rc::new(|_, _, row| Some(json!({"a": row["a"]})));
+    let mut shop = Shop::new(Level(4), &layout.tables, migrate, Rc::new(|_, input| input));
+    shop.deploy(layout);
+    shop
+}
+
+fn rewrite(shop: &mut Shop, document: Value) -> Value {
+    shop.put("t", "k", document);
+    shop.rows("t")["k"].take()
+}
+
+/// Returns a shop with the fields `a` and `b`, in which a reverted version wrote `c`.
+fn reverted() -> Shop {
+    let mut shop = deployed(&fields("ab"));
+    shop.upgrade(&fields("abc"));
+    shop.put("t", "k", json!({"a": 1, "b": 1, "c": 1}));
+    shop.revert();
+    shop
+}
+
+#[test]
+fn new_enum_value_requires_finalize() {
+    let mut shop = deployed(&statuses(1, &[1]));
+    let mut wider = statuses(1, &[1, 2]);
+    assert_rejected(&shop.try_plan(&wider), "shape_not_converted", "/status");
+    wider.finalize = true;
+    shop.upgrade(&wider);
+}
+
+#[test]
+fn replacement_is_compared_with_revert_target() {
+    let mut shop = deployed(&statuses(1, &[1, 2]));
+    shop.upgrade(&statuses(1, &[1]));
+    assert_rejected(
+        &shop.try_plan(&statuses(1, &[1, 3]).replacing()),
+        "shape_not_converted",
+        "/status",
+    );
+    shop.plan_replacement(&statuses(1, &[1, 2]));
+}
+
+#[test]
+fn uncertain_comparisons_warn() {
+    let none = Layout::new(&[table("t", 1, &[])], &[]);
+    let pattern = |pattern| declaring(1, json!({"a": {"type": "string", "pattern": pattern}}));
+    for (old, new, expected) in [
+        (&none, &none, 0),
+        (&fields("a"), &fields("ab"), 0),
+        (&none, &fields("a"), 1),
+        (&fields("a"), &none, 1),
+        (&pattern("x"), &pattern("y"), 1),
+        (&statuses(1, &[1, 2]), &statuses(1, &[1]), 1),
+    ] {
+        let mut shop = deployed(old);
+        let mut plan = PlanApplication {
+            manifest: Run::manifest(3, 1, &[]),
+            code: Code::Native,
+            finalize: false,
+        };
+        plan.manifest.tables.clone_from(&new.tables);
+        let safeguards = Safeguards {
+            contract: Some(Box::new(new.contract.clone())),
+            ..Safeguards::default()
+        };
+        let checks = crate::change::preview(shop.catalog(), &plan, &safeguards).checks;
+        assert_eq!(checks.iter().filter(|it| it.name == "row_schemas").count(), expected);
+        shop.plan(new);
+    }
+}
+
+#[test]
+fn abandoned_shape_keeps_its_values() {
+    let mut shop = deployed(&fields("a"));
+    shop.upgrade(&statuses(2, &[1, 2]));
+    shop.put("t", "k", json!({"a": 1, "status": 2}));
+    shop.revert();
+    assert_rejected(&shop.try_plan(&statuses(2, &[1])), "shape_not_converted", "/status");
+    shop.deploy(&declaring(2, json!({"a": {}})));
+    assert_eq!(rewrite(&mut shop, json!({"a": 2})), json!({"a": 2, "status": 2}));
+}
+
+#[test]
+fn invalid_restored_value_is_displaced() {
+    let mut shop = deployed(&fields("a"));
+    shop.upgrade(&Layout::new(&[table("t", 2, &[1])], &[]));
+    shop.put("t", "k", json!({"a": 1, "b": 1, "status": 2}));
+    shop.revert();
+    shop.deploy(&statuses(2, &[1]));
+    shop.settle();
+    assert_eq!(shop.rows("t")["k"], json!({"a": 1, "b": 1}));
+    assert_eq!(shop.retained(Purpose::Displaced), ["k/status=2"]);
+}
+
+#[test]
+fn optional_payload_field_requires_level_4() {
+    let payload = |properties| {
+        let (mut layout, schema) = (Layout::default(), object(properties).to_string());
+        layout.contract.schemas = vec![CommandSchema {
+            command: "put".into(),
+            version: 1,
+            constraints: Digest::of(schema.as_bytes()),
+            schema,
+        }];
+        layout
+    };
+    for level in [3, 4] {
+        let mut shop = Shop::new(Level(level), &[], Rc::new(|_, _, _| None), Rc::new(|_, input| input));
+        shop.deploy(&payload(json!({"a": {}})));
+        assert_rejected(&shop.try_plan(&payload(json!({"b": {}}))), "schema_changed", "put");
+        let decision = shop.try_plan(&payload(json!({"a": {}, "b": {}})));
+        assert_eq!(matches!(decision, Decision::Planned(_)), level == 4);
+    }
+}
+
+#[test]
+fn redeployment_can_add_schemas() {
+    let mut shop = deployed(&fields("a"));
+    for layout in [Layout::new(&[table("t", 1, &[])], &[]), fields("a")] {
+        shop.upgrade(&layout);
+        shop.revert();
+        shop.version -= 1;
+    }
+    assert_rejected(&shop.try_plan(&fields("ab")), "version_reused", "version 3");
+}
+
+#[test]
+fn schemas_have_their_own_limit() {
+    let sized = |bytes| declaring(1, json!({"a": {"description": "x".repeat(bytes)}}));
+    let mut shop = deployed(&sized(limits::CONTRACT_BYTES_MAX));
+    assert_rejected(
+        &shop.try_plan(&sized(limits::ROW_SCHEMAS_BYTES_MAX)),
+        "manifest_invalid",
+        "row schemas",
+    );
+}
+
+#[test]
+fn reverted_fields_outlive_dropped_fields() {
+    let mut shop = reverted();
+    shop.deploy(&fields("ab"));
+    shop.upgrade(&fields("a"));
+    assert_eq!(rewrite(&mut shop, json!({"a": 2})), json!({"a": 2, "b": 1, "c": 1}));
+    shop.step(Step::Finalize);
+    assert_eq!(rewrite(&mut shop, json!({"a": 3})), json!({"a": 3, "c": 1}));
+    shop.purge();
+    assert_eq!(rewrite(&mut shop, json!({"a": 4})), json!({"a": 4}));
+}
+
+#[test]
+fn finalization_removes_markers() {
+    let mut shop = reverted();
+    for letters in ["abc", "ad"] {
+        shop.deploy(&fields(letters));
+        shop.settle();
+        assert_eq!(shop.catalog().stores("notes"), []);
+    }
+}
+
+#[test]
+fn automatic_revert_preserves_fields() {
+    let mut shop = reverted();
+    shop.upgrade(&fields("abc"));
+    shop.code.broken = Some(Version(shop.version));
+    assert_eq!(rewrite(&mut shop, json!({"a": 2})), json!({"a": 2, "c": 1}));
+}
+
+#[test]
+fn deletion_discards_undeclared_fields() {
+    let mut shop = reverted();
+    shop.write(json!([["t", "k", null], ["t", "k", {"a": 2}]]));
+    assert_eq!(shop.rows("t")["k"], json!({"a": 2}));
+}
+
+#[test]
+fn changed_array_is_displaced() {
+    let list = |item| declaring(1, json!({"list": {"type": "array", "items": object(item)}}));
+    let mut shop = deployed(&list(json!({"a": {}})));
+    shop.upgrade(&list(json!({"a": {}, "b": {}})));
+    let row = rewrite(&mut shop, json!({"list": [{"a": 1, "b": 1}]}));
+    shop.revert();
+    assert_eq!(rewrite(&mut shop, json!({"list": [{"a": 1}]})), row);
+    shop.put("t", "k", json!({"list": [{"a": 2}]}));
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"k/list=[{"a":1,"b":1}]"#]);
+}

@@ -1,0 +1,138 @@
+//! Comparison of a plan's row schemas with those of the versions that share its rows.
+
+use super::preconditions::active_manifest;
+use crate::manifest::TableSpec;
+use crate::tables::model::schema::{Compatibility, compare};
+use crate::tables::moves;
+use crate::tables::remainders::fields;
+use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, Version, truncate_middle};
+
+/// The length to which a field's pointer is shortened in a message.
+const FIELD_BYTES_MAX: usize = 200;
+
+/// Returns the plan's tables whose rows stay in place, with their new schemas.
+fn unmoved<'p>(
+    catalog: &Catalog,
+    plan: &'p PlanApplication,
+    safeguards: &'p Safeguards,
+) -> Vec<(&'p TableSpec, Option<&'p RowSchema>)> {
+    if !catalog.has(Feature::RowSchemas) {
+        return Vec::new();
+    }
+    let moved = moves::performed(catalog, plan, safeguards);
+    let schema = |table: &TableSpec| safeguards.contract.as_ref()?.row_schemas.get(&table.name);
+    let tables = plan.manifest.tables.iter();
+    let unmoved = tables.filter(|table| moved.iter().all(|one| one.to != table.name));
+    unmoved.map(|table| (table, schema(table))).collect()
+}
+
+fn has_shape(manifest: &Manifest, table: &TableSpec) -> bool {
+    manifest.table(&table.name).is_some_and(|it| it.shape == table.shape)
+}
+
+/// Returns the version that a revert would restore, if it would read the table's rows without a conversion.
+fn revert_reader<'c>(
+    catalog: &'c Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    table: &TableSpec,
+) -> Option<&'c Manifest> {
+    let application = catalog.applications.get(&plan.manifest.application)?;
+    let target = if safeguards.replace {
+        let open = catalog.upgrade(application.reversible?)?;
+        open.from
+            .filter(|_| open.tables_before.get(&table.name) == application.tables.get(&table.name))
+    } else {
+        application.active.filter(|_| !plan.finalize)
+    };
+    Some(&application.versions.get(&target?)?.manifest).filter(|it| has_shape(it, table))
+}
+
+fn describe_field(field: &str) -> String {
+    match field {
+        "" => "the document".to_owned(),
+        _ => format!("field {:?}", truncate_middle(field, FIELD_BYTES_MAX)),
+    }
+}
+
+fn incompatibility(writer: &RowSchema, reader: &RowSchema) -> Option<String> {
+    match compare(writer.parsed(), reader.parsed()) {
+        Compatibility::Incompatible { field, reason } => Some(format!("{}: {reason}", describe_field(&field))),
+        Compatibility::Compatible | Compatibility::Undecidable { .. } => None,
+    }
+}
+
+/// Returns the first table whose schema requires another shape number, and the reason.
+pub(super) fn conflict<'p>(
+    catalog: &Catalog,
+    plan: &'p PlanApplication,
+    safeguards: &'p Safeguards,
+) -> Option<(&'p TableSpec, String)> {
+    let (application, new) = (&plan.manifest.application, plan.manifest.version);
+    let active = active_manifest(catalog, plan)?;
+    let mut tables = unmoved(catalog, plan, safeguards).into_iter();
+    tables.find_map(|(table, schema)| {
+        let (name, shape, schema) = (&table.name, table.shape, schema?);
+        if !has_shape(active, table) {
+            let (reverted, written) = fields::last_writer(catalog, application, table)?;
+            let problem = incompatibility(written, schema)?;
+            let reason = format!(
+                "table {name} may still have values that the reverted version {reverted} wrote in shape {shape}, and \
+                 version {new} cannot read them ({problem}). Give the table an unused shape number"
+            );
+            return Some((table, reason));
+        }
+        let old = revert_reader(catalog, plan, safeguards, table)?.version;
+        let problem = incompatibility(schema, catalog.row_schema(application, old, name)?)?;
+        let first = if safeguards.replace {
+            "End the open change first. Then give"
+        } else {
+            "Give"
+        };
+        let reason = format!(
+            "after a revert, version {old} could not read the rows that version {new} writes to table {name} \
+             ({problem}). {first} the table a new shape, with a conversion from shape {shape} (`up`) and back to it \
+             (`down`), or upgrade with --finalize, which cannot be reverted"
+        );
+        Some((table, reason))
+    })
+}
+
+/// Returns at most one warning for each table. Tables without any schema have none, as in earlier releases.
+pub(super) fn warnings(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<String> {
+    let tables = unmoved(catalog, plan, safeguards).into_iter();
+    let warnings = tables.filter_map(|(table, schema)| {
+        let side = |it: &Manifest| (it.version, catalog.row_schema(&it.application, it.version, &table.name));
+        let new = (plan.manifest.version, schema);
+        let active = active_manifest(catalog, plan).filter(|it| has_shape(it, table))?;
+        warning(&table.name, side(active), new, true).or_else(|| {
+            let old = revert_reader(catalog, plan, safeguards, table)?;
+            warning(&table.name, new, side(old), false)
+        })
+    });
+    warnings.collect()
+}
+
+/// A version, and its schema for a table.
+type Side<'s> = (Version, Option<&'s RowSchema>);
+
+fn warning(table: &str, (writer, written): Side<'_>, (reader, read): Side<'_>, is_forward: bool) -> Option<String> {
+    let reason = match (written, read) {
+        (None, None) => return None,
+        (None, Some(_)) => format!("version {writer} has no schema for the table"),
+        (Some(_), None) => format!("version {reader} has no schema for the table"),
+        (Some(written), Some(read)) => match compare(written.parsed(), read.parsed()) {
+            Compatibility::Incompatible { field, reason } if is_forward => {
+                format!("{}: {reason}", describe_field(&field))
+            }
+            Compatibility::Undecidable { field } => {
+                format!("the schemas of {} cannot be compared", describe_field(&field))
+            }
+            // `conflict` reports rows that the revert target cannot read.
+            Compatibility::Compatible | Compatibility::Incompatible { .. } => return None,
+        },
+    };
+    Some(format!(
+        "version {reader} may be unable to read rows that version {writer} writes to table {table} ({reason})"
+    ))
+}

@@ -1,0 +1,135 @@
+//! Markers for the tables in which one version declares fields that another does not.
+//!
+//! These fields stay in their rows. Only writes to a marked table pay for preserving them. A marker has a copy of its
+//! schema, because its version can be archived.
+
+use super::{Contents, Store, stores};
+use crate::manifest::TableSpec;
+use crate::tables::model::schema::declares_more;
+use crate::{Catalog, Feature, RowSchema, TableId, Upgrade, Version};
+
+/// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
+/// drop stay in their rows. Changing this requires a new level.
+const SUPERSEDED_MAX: usize = 4;
+
+fn covers(schema: &RowSchema, other: &RowSchema) -> bool {
+    !declares_more(other.parsed(), schema.parsed())
+}
+
+/// Returns a version's schema for the table, if the version uses the same shape.
+fn schema_in<'c>(catalog: &'c Catalog, name: &str, version: Version, table: &TableSpec) -> Option<&'c RowSchema> {
+    let manifest = &catalog.applications.get(name)?.versions.get(&version)?.manifest;
+    manifest.table(&table.name).filter(|it| it.shape == table.shape)?;
+    catalog.row_schema(name, version, &table.name)
+}
+
+/// Returns the version and the schema of the rows and remainders that an earlier change left in the table's shape.
+pub(crate) fn last_writer<'c>(catalog: &'c Catalog, name: &str, table: &TableSpec) -> Option<(Version, &'c RowSchema)> {
+    let contents = Contents::Shape {
+        rows_of: *catalog.applications.get(name)?.tables.get(&table.name)?,
+        shape: table.shape,
+        successor: None,
+    };
+    let version = catalog.stores(name).iter().find(|it| it.contents == contents)?.version;
+    Some((version, schema_in(catalog, name, version, table)?))
+}
+
+/// A table of an upgrade's new version.
+struct Table {
+    spec: TableSpec,
+    id: TableId,
+    /// The previous version's schema, if the rows are neither converted nor moved.
+    old: Option<RowSchema>,
+    new: Option<RowSchema>,
+}
+
+/// Returns the tables of an upgrade's new version, which must be active.
+fn tables(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Table> {
+    let name = &upgrade.application;
+    let active = catalog
+        .active_version(name)
+        .filter(|_| catalog.has(Feature::RowSchemas));
+    let specs = active.into_iter().flat_map(|it| &it.manifest.tables);
+    let tables = specs.filter_map(|spec| {
+        let id = *catalog.applications.get(name)?.tables.get(&spec.name)?;
+        let from = upgrade
+            .from
+            .filter(|_| upgrade.tables_before.get(&spec.name) == Some(&id));
+        Some(Table {
+            spec: spec.clone(),
+            id,
+            old: from.and_then(|from| schema_in(catalog, name, from, spec)).cloned(),
+            new: schema_in(catalog, name, upgrade.to, spec).cloned(),
+        })
+    });
+    tables.collect()
+}
+
+/// Protects the fields of `declared`, unless `other` declares all of them.
+fn mark(catalog: &mut Catalog, name: &str, table: &Table, version: Version, declared: &RowSchema, other: &RowSchema) {
+    if covers(other, declared) {
+        return;
+    }
+    stores::remove(catalog, name, &|store| match &store.contents {
+        Contents::Fields {
+            rows_of, shape, schema, ..
+        } => (*rows_of, *shape) == (table.id, table.spec.shape) && covers(declared, schema),
+        Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
+    });
+    let contents = Contents::Fields {
+        rows_of: table.id,
+        shape: table.spec.shape,
+        schema: declared.clone(),
+        superseded: Vec::new(),
+    };
+    stores::add(catalog, name, &table.spec.name, version, contents);
+    stores::add_displaced_stores(catalog, name);
+}
+
+/// Protects the fields of a reverted or replaced version whose shape the new version adopts.
+fn mark_adopted(catalog: &mut Catalog, name: &str, table: &Table) {
+    if let (None, Some(new)) = (&table.old, &table.new)
+        && let Some((version, schema)) = last_writer(catalog, name, &table.spec)
+    {
+        let schema = schema.clone();
+        mark(catalog, name, table, version, &schema, new);
+    }
+}
+
+/// Marks the tables at a revertible switch. An automatic revert runs the old version before it updates the catalog, so
+/// the new version's fields are already marked here.
+pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
+    let name = &upgrade.application;
+    for table in tables(catalog, upgrade) {
+        mark_adopted(catalog, name, &table);
+        if let (Some(from), Some(old), Some(new)) = (upgrade.from, &table.old, &table.new) {
+            mark(catalog, name, &table, from, old, new);
+            mark(catalog, name, &table, upgrade.to, new, old);
+        }
+    }
+}
+
+/// Ends the protection of the fields that a finalized version has adopted or dropped.
+pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
+    let name = &upgrade.application;
+    for table in tables(catalog, upgrade) {
+        mark_adopted(catalog, name, &table);
+        let is_of_table = |store: &Store| store.rows_of() == Some(table.id);
+        let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| covers(it, schema));
+        stores::remove(catalog, name, &|store| match &store.contents {
+            Contents::Fields { shape, schema, .. } => {
+                is_of_table(store) && (*shape != table.spec.shape || is_covered(schema))
+            }
+            Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
+        });
+        for store in stores::stores_mut(catalog, name).filter(|store| is_of_table(store)) {
+            if let Contents::Fields { superseded, .. } = &mut store.contents
+                && let (Some(old), Some(new)) = (&table.old, &table.new)
+                && superseded.len() < SUPERSEDED_MAX
+                && !covers(new, old)
+            {
+                superseded.push(old.clone());
+            }
+        }
+    }
+}
