@@ -97,6 +97,7 @@ test("upgrade is rehearsed and reverted under load", async ({ page, startCluster
   await test.step("failed verification and automatic revert", async () => {
     await open(page, node, `/changes/${await plan(cluster, "ledger-3", 2, { verify_data: true })}`, admin);
     await expect(card("Blocked")).toContainText("Stored rows failed verification");
+    await expect(card("Blocked")).toContainText("cannot read 1 row of table accounts");
     await expect(page.locator("header .badge")).toContainText(["Blocked"]);
     await expect(card("Data verification")).toContainText(`${HTML}13`);
     await take(page, "Approve", true);

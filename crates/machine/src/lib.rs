@@ -130,6 +130,7 @@ pub use state::system::{NODE_TABLE, SYSTEM_TABLE};
 pub use streams::model::{Consumer, Consumers};
 pub use tables::feeds::RowChange;
 pub use tables::indexes::{name_of, next_drop, next_fill};
+pub use tables::model::checks::{PendingCheck, RowCheck, RowChecks};
 pub use tables::model::feeds::{Feed, Feeds, SwitchFeed, feed_of};
 pub use tables::model::indexes::bounds::{covers, row_key};
 pub use tables::model::indexes::field_value::FieldValue;

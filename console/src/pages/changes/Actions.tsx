@@ -30,6 +30,12 @@ function findingsOf(change: Change): string[] {
     const failed = movesOf(change).filter((move) => move.failed > 0);
     findings.push(...failed.map((move) => `${plural(move.failed, "row")} of table ${move.from} that cannot be moved`));
   }
+  for (const { code, what } of change.blockers) {
+    const rows = code === "unfit_rows" && /^version \d+ cannot read (\d+ rows? of table [^\s:]+)/.exec(what)?.[1];
+    if (rows) {
+      findings.push(`${rows} that the new version cannot read`);
+    }
+  }
   return rehearsal?.unlike ? [] : findings;
 }
 

@@ -47,7 +47,7 @@ function checkSteps(change: Change): Step[] {
   const { upgrade } = change;
   const hasSwitched = change.switch_index != null;
   const steps: Step[] = [];
-  if (hasBlocker(change, "filled_index", "moved_rows", "unfit_rows")) {
+  if (hasBlocker(change, "checked_rows", "filled_index", "moved_rows", "unfit_rows")) {
     steps.push({ label: "Tables", isDone: false, activity: "Processing rows" });
   }
   const verified = upgrade?.verified ?? [];

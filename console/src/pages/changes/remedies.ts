@@ -15,6 +15,7 @@ const REMEDIES = new Map<string, Remedy>(
     rehearsal: { title: "The rehearsal is running", tone: "info" },
     rows_to_begin: { title: "Data verification has not started", tone: "info" },
     rows: { title: "Data verification is running", tone: "info" },
+    checked_rows: { title: "Stored rows are being checked", tone: "info" },
     filled_index: { title: "An index is being built", tone: "info" },
     moved_rows: { title: "Rows are being moved", tone: "info" },
     arriving_rows: { title: "Rows are being copied", tone: "info" },

@@ -13,7 +13,7 @@ const RECOVERY_FACTOR: u64 = 10;
 
 /// The codes of the blockers that report the progress of an index build, a move or a verification. Rows that stop such
 /// a scan have other codes.
-const PROGRESS_CODES: [&str; 4] = ["filled_index", "moved_rows", "rows_to_begin", "rows"];
+const PROGRESS_CODES: [&str; 5] = ["checked_rows", "filled_index", "moved_rows", "rows_to_begin", "rows"];
 
 /// Returns the findings that make the cluster unhealthy. `metrics` is empty, or has one element per member.
 pub(super) fn problems(

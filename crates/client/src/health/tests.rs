@@ -172,7 +172,13 @@ fn findings_name_their_application() {
 
 #[test]
 fn scan_progress_is_not_a_finding() {
-    for (code, count) in [("filled_index", 0), ("moved_rows", 0), ("rows", 0), ("unfit_rows", 1)] {
+    for (code, count) in [
+        ("checked_rows", 0),
+        ("filled_index", 0),
+        ("moved_rows", 0),
+        ("rows", 0),
+        ("unfit_rows", 1),
+    ] {
         let change = json!({
             "id": 5, "kind": "application", "application": "ledger", "to": 2, "stage": "ready", "finalize": false,
             "blockers": [{"since_ms": 0, "code": code, "what": "why"}], "readiness": [], "history": []

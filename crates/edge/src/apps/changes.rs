@@ -64,7 +64,7 @@ pub(crate) async fn list_all(api: Api, headers: HeaderMap) -> Result<Json<Change
     let (now, caller) = (api.now(), principal_of(&headers).caller);
     let show = |(id, change): (&ChangeId, &Change)| {
         let shows_data = redact::may_see_data(&catalog, change, caller.as_ref());
-        let blockers = redact::blockers(machine::change::report(&catalog, *id, now.log).blockers, shows_data);
+        let blockers = redact::blockers_for(&catalog, *id, now.log, caller.as_ref());
         let mut shown = summary(&catalog, *id, change);
         shown.switch_index = change.switch_index.map(|index| index.0);
         shown.confirm_by_ms = confirm_by(&catalog, *id, now);
@@ -283,7 +283,7 @@ pub(crate) fn record(
     now: Now,
     to: Option<&Caller>,
 ) -> ChangeRecord {
-    let blockers = machine::change::report(catalog, id, now.log).blockers;
+    let blockers = redact::blockers_for(catalog, id, now.log, to);
     let guarded = catalog.safeguard_states.get(&id);
     let refusals_max = guarded.and_then(|guarded| guarded.safeguards.refusals_max);
     let shows_data = redact::may_see_data(catalog, change, to);
@@ -310,7 +310,7 @@ pub(crate) fn record(
         rehearsal: rehearsal::record(catalog, id),
         verified: conversion::verified(catalog, id),
         readiness: show_readiness(catalog, change),
-        blockers: show_blockers(catalog, redact::blockers(blockers, shows_data), now),
+        blockers: show_blockers(catalog, blockers, now),
         history: show_history(change, shows_data),
     };
     if !shows_data {

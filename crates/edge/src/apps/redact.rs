@@ -3,7 +3,10 @@
 //! may see that data.
 
 use client::wire::ChangeRecord;
-use machine::{Action, Blocker, BlockerKind, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, Right, Subject};
+use machine::{
+    Action, Blocker, BlockerKind, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId, Right, Subject,
+    TimeMs,
+};
 
 /// Returns whether the caller may see quoted data. That requires the right to change the application or to read all of
 /// its tables.
@@ -30,13 +33,27 @@ pub(crate) fn redacted_event(event: &ChangeEvent) -> ChangeEvent {
 }
 
 /// Returns the blockers, and removes their quoted data unless `shows_data` is true.
-pub(crate) fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
+fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
     for blocker in blockers.iter_mut().filter(|_| !shows_data) {
         if let BlockerKind::ApprovalOfRows { tally, .. } = &mut blocker.kind {
             tally.first = None;
         }
     }
     blockers
+}
+
+/// Returns a change's blockers as of log time `now`. They name a table's unreadable rows only if the caller may read it.
+pub(crate) fn blockers_for(catalog: &Catalog, id: ChangeId, now: TimeMs, to: Option<&Caller>) -> Vec<Blocker> {
+    let mut found = machine::change::report(catalog, id, now).blockers;
+    for blocker in &mut found {
+        if let BlockerKind::Check { pending } = &mut blocker.kind
+            && !catalog.allows(to, &Action::within(Right::Read, &pending.application, &pending.table))
+        {
+            pending.samples.clear();
+        }
+    }
+    let change = catalog.changes.get(&id);
+    blockers(found, change.is_some_and(|change| may_see_data(catalog, change, to)))
 }
 
 /// Removes the quoted data from the record's other fields.
@@ -51,7 +68,7 @@ pub(crate) fn redact_record(record: &mut ChangeRecord) {
 
 #[cfg(test)]
 mod tests {
-    use machine::{ChangeId, Index, NamedNode, NodeId, RowTally, TimeMs, Unconverted};
+    use machine::{Index, NamedNode, NodeId, RowTally, Unconverted};
 
     use super::*;
 

@@ -145,6 +145,7 @@ impl Machine {
         catalog.archived.remove(name);
         catalog.retained_tables.remove(name);
         catalog.indexes.remove(name);
+        catalog.forget_ended_scans();
         catalog.moves.remove(name);
         catalog.recorded_moves.remove(name);
         catalog.feeds.remove(name);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::tables::{indexes, moves};
+use crate::tables::{checks, indexes, moves};
 use crate::{
     Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Digest, Feature, Index, NodeId, Readiness, Stage,
     Step, TimeMs, Upgrade, apps,
@@ -27,8 +27,9 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
         return Report::default();
     }
     let mut blockers = blockers(catalog, id, change, upgrade, now);
-    if blockers.is_empty() {
-        let since = change.history.last().map_or(now, |event| event.time);
+    let is_ready = blockers.is_empty();
+    let since = change.history.last().map_or(now, |event| event.time);
+    if is_ready {
         let moves = moves::blockers(catalog, id).into_iter();
         let kinds = moves.chain(indexes::blockers(catalog, id));
         blockers.extend(kinds.map(|kind| Blocker {
@@ -44,6 +45,14 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
         let rehearsal = rehearsal.map(|what| (None, what));
         let data = super::verification::blockers(catalog, id);
         blockers.extend(rehearsal.chain(data).map(|(node, kind)| Blocker { node, since, kind }));
+    }
+    if is_ready {
+        let kinds = checks::blockers(catalog, id).into_iter();
+        blockers.extend(kinds.map(|kind| Blocker {
+            node: None,
+            since,
+            kind,
+        }));
     }
     let due = blockers.is_empty().then_some(Step::Switch);
     Report { blockers, due }

@@ -6,9 +6,9 @@ use super::model::rehearsal;
 use super::plan::forget_contract;
 use super::{conversion, gc, replacement, report};
 use crate::change::lifecycle;
-use crate::tables::indexes;
 use crate::tables::moves::{applied, partial};
 use crate::tables::remainders::stores;
+use crate::tables::{checks, indexes};
 use crate::{
     AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
     TimeMs, Trigger, Upgrade, Version, refused,
@@ -133,7 +133,8 @@ pub(super) fn activate(
 fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     let safeguards = catalog.safeguards(id).cloned();
     let moved = unmoved(catalog, id);
-    let is_moved = moved.is_some();
+    let unreadable = checks::failed(catalog, id);
+    let has_unfit_rows = moved.is_some() || !unreadable.is_empty();
     let rehearsal = catalog.rehearsals.entry(id).or_default();
     if let Some(window) = rehearsal.divergent_window {
         let reason = format!(
@@ -144,7 +145,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     }
     let differences = safeguards.is_some_and(|safeguards| rehearsal.waits_for_approval(&safeguards));
     let rows = rehearsal.data.has_failed() && !rehearsal.data.approved;
-    if !differences && !rows && !is_moved {
+    if !differences && !rows && !has_unfit_rows {
         let reason =
             format!("change {id} is not waiting for approval: `seachange change show {id}` lists its blockers");
         return Err(refused("step_refused", reason));
@@ -154,9 +155,14 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     if let Some(moving) = moved.and_then(|name| catalog.moves.get_mut(&name)?.running.as_mut()) {
         moving.approved = true;
     }
+    for id in unreadable {
+        if let Some(check) = catalog.row_check_mut(id) {
+            check.approved = true;
+        }
+    }
     Ok(ChangeEventKind::Approved {
         rehearsal: differences,
-        rows: rows || is_moved,
+        rows: rows || has_unfit_rows,
     })
 }
 

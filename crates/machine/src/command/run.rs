@@ -71,6 +71,7 @@ impl Machine {
             .catalog
             .filled_for(name)
             .into_iter()
+            .chain(self.catalog.checked_for(name))
             .chain(self.catalog.moved_by(name));
         for version in self.catalog.retained_versions(name).chain(remaining) {
             world

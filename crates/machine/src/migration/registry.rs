@@ -233,6 +233,8 @@ fields!(Catalog {
     lineage: [Migrations],
     remainders: [Remainders],
     recorded_moves: [Changes],
+    row_checks: [Changes],
+    scan_ends: [Changes],
 });
 
 fields!(ClusterCatalog {

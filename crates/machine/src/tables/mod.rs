@@ -1,6 +1,7 @@
-//! Secondary indexes, table migrations, remainders, change feeds and timers.
+//! Secondary indexes, row checks, table migrations, remainders, change feeds and timers.
 
 pub(crate) mod batch;
+pub(crate) mod checks;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod model;

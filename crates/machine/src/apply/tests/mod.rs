@@ -427,6 +427,16 @@ impl Run {
         }));
     }
 
+    /// Completes the scans of row checks, unless an index backfill comes first.
+    fn check_rows(&mut self) {
+        while let Some(checks) = self.machine.catalog().row_checks.get("notes")
+            && let Some(fill) = next_fill(self.machine.catalog(), "notes", 100)
+            && checks.tables.contains_key(&fill.index)
+        {
+            self.control(Body::FillIndex(fill));
+        }
+    }
+
     fn step(&mut self, change: ChangeId, step: Step) -> String {
         match self.control(Body::ChangeStep(ChangeStep {
             change,
@@ -442,6 +452,7 @@ impl Run {
         let change = self.planned(version, shape, converts);
         self.ready(1, change);
         self.ready(2, change);
+        self.check_rows();
         assert_eq!(self.step(change, Step::Switch), "done");
         change
     }

@@ -290,6 +290,16 @@ fn lossy_round_trip_is_reported() {
 }
 
 #[test]
+fn retained_values_are_not_reported_lost() {
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.run.machine.catalog_mut().cluster.level = LEVEL_MAX;
+    fixture.open(change, Index(0)).unwrap();
+    fixture.rehearser.converter.grown_bytes = Some(3);
+    fixture.command("put", "a one");
+    assert!(fixture.rehearser.seen[0].ends_with("| 0 lossy"));
+}
+
+#[test]
 fn unreadable_round_trip_is_reported() {
     let (mut fixture, change) = RehearsalRun::set_up();
     assert_eq!(fixture.run.step(change, Step::Abort), "done");

@@ -126,6 +126,20 @@ fn failed_rows_require_approval() {
 }
 
 #[test]
+fn lossy_round_trip_passes_with_remainders() {
+    let mut run = Run::at(LEVEL_MAX);
+    run.switched(1, 1, &[]);
+    run.outcome("put", "a one");
+    let change = run.planned(2, 2, &[1]);
+    let mut grown = Notes {
+        grown_bytes: Some(5),
+        ..Notes::default()
+    };
+    let rows = run.verify(change, &mut grown);
+    assert_eq!((rows.rows, rows.failed), (1, 0));
+}
+
+#[test]
 fn rows_of_reverted_version_are_verified() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);

@@ -8,7 +8,6 @@ use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
-use crate::tables::batch::next_rows;
 use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, Stop, TableId, limits, refused};
 
 /// The result of converting a batch.
@@ -45,7 +44,7 @@ impl Machine {
             );
             return Ok(refused("no_conversion", reason));
         };
-        let found = next_rows(&*world.txn, id, &convert.after, convert.rows)?;
+        let found = self.scan_batch((id, 0), &*world.txn, id, &convert.after, convert.rows)?;
         let all = found.rows.len();
         let converted = self.convert_batch(&tables, id, index, convert, found.rows, world)?;
         let (examined, count) = (converted.examined, converted.rows.len() as u64);
@@ -72,6 +71,7 @@ impl Machine {
             }
             self.position.digest.chain(&compared.to_bytes());
         }
+        self.catalog_mut().forget_ended_scans();
         if !more {
             self.remove_idle_stores(name, &*world.txn)?;
         }

@@ -109,7 +109,7 @@ impl Machine {
             }
         };
         let effects = context.take_effects();
-        let (mut new, lossy) = convert_to_previous(&mut context, tables.version, &effects, outcome)?;
+        let (mut new, lossy) = convert_to_previous(catalog, &mut context, tables.version, &effects, outcome)?;
         new.outcome = new.outcome.into_stored(catalog);
         let mut old = real.end(tables);
         let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
@@ -176,6 +176,7 @@ fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>
 /// Converts the new version's effects to the previous version's shapes and event versions. Also returns the documents
 /// that do not survive the round trip.
 fn convert_to_previous<'a>(
+    catalog: &Catalog,
     context: &mut CommandContext<'a>,
     before: &'a ApplicationVersion,
     effects: &Effects,
@@ -228,7 +229,11 @@ fn convert_to_previous<'a>(
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => Err(failure),
         };
-        if again.as_ref() != Ok(&row.document) {
+        // Remainders preserve the values that the round trip changes.
+        if !again
+            .as_ref()
+            .is_ok_and(|it| *it == row.document || catalog.has(Feature::RowChecks))
+        {
             lossy.push(LossyDocument {
                 table: position.0.clone(),
                 key: position.1.clone(),

@@ -62,6 +62,7 @@ pub fn verify_rows(
             old,
             new: table.shape,
             has_routes: catalog.has(crate::Feature::ConversionRoutes),
+            may_differ: catalog.has(crate::Feature::RowChecks) && old != Some(table.shape),
         };
         let mut failure = None;
         state.scan(*table_id, &[], None, false, &mut |key, row| {
@@ -106,6 +107,8 @@ struct RoundTrip<'a> {
     old: Option<Shape>,
     new: Shape,
     has_routes: bool,
+    /// Whether remainders preserve the values that the round trip changes.
+    may_differ: bool,
 }
 
 /// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
@@ -123,6 +126,7 @@ fn check_round_trip<'a>(
         old,
         new,
         has_routes,
+        may_differ,
     } = round_trip;
     // The document as the active version reads it now must be computed without the upcoming version's code. The round
     // trip may use that code in both directions, as it would after the switch.
@@ -148,7 +152,7 @@ fn check_round_trip<'a>(
     };
     match all() {
         Ok(None) => Ok(None),
-        Ok(Some((before, down))) if is_equal(&before, &down) => Ok(None),
+        Ok(Some((before, down))) if may_differ || is_equal(&before, &down) => Ok(None),
         Ok(Some((before, down))) => {
             let what = if old == Some(new) {
                 format!("it would be another one in shape {new}")

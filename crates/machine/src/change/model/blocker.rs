@@ -5,8 +5,8 @@ use std::fmt;
 use crate::apps::model::rehearsal::divergence_message;
 use crate::members::model::join_names;
 use crate::{
-    ChangeId, ClusterId, Index, Level, NamedNode, NodeId, PendingImport, PendingIndex, PendingMove, RowTally, Tally,
-    TimeMs, Version, translate,
+    ChangeId, ClusterId, Index, Level, NamedNode, NodeId, PendingCheck, PendingImport, PendingIndex, PendingMove,
+    RowTally, Tally, TimeMs, Version, translate,
 };
 
 /// A condition that prevents the next step of a change.
@@ -85,6 +85,11 @@ pub enum BlockerKind {
         /// The move's progress.
         pending: PendingMove,
     },
+    /// A table is still being checked, or has rows that the new version cannot read.
+    Check {
+        /// The check's progress.
+        pending: PendingCheck,
+    },
     /// A table has not received all rows from the source cluster.
     Arrival {
         /// The copy's progress.
@@ -146,6 +151,8 @@ impl BlockerKind {
             BlockerKind::Index { .. } => "filled_index",
             BlockerKind::Moved { pending } if pending.has_violations() => "unfit_rows",
             BlockerKind::Moved { .. } => "moved_rows",
+            BlockerKind::Check { pending } if pending.failed > 0 => "unfit_rows",
+            BlockerKind::Check { .. } => "checked_rows",
             BlockerKind::Arrival { pending } if pending.stuck.is_some() => "unfit_rows",
             BlockerKind::Arrival { .. } | BlockerKind::Source { .. } => "arriving_rows",
             BlockerKind::OtherCluster { .. } => "other_cluster",
@@ -235,6 +242,9 @@ fn write_unreported(
     )
 }
 
+const DIFFERENT_MODULES: &str =
+    "the voters produced different instrumented modules: run the same binary on all voters, or abort the change";
+
 /// Describes the blocker and its remedy.
 impl fmt::Display for BlockerKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -250,10 +260,7 @@ impl fmt::Display for BlockerKind {
                 waited_s,
                 without,
             } => write_unreported(formatter, node, *version, *waited_s, *without),
-            BlockerKind::SameModule => formatter.write_str(
-                "the voters produced different instrumented modules: run the same binary on all voters, or abort the \
-                 change",
-            ),
+            BlockerKind::SameModule => formatter.write_str(DIFFERENT_MODULES),
             BlockerKind::Determinism { window } => {
                 let divergence = translate(&divergence_message(*window));
                 write!(formatter, "{divergence}: fix the version, and abort the change")
@@ -290,6 +297,7 @@ impl fmt::Display for BlockerKind {
             ),
             BlockerKind::Index { pending } => pending.fmt(formatter),
             BlockerKind::Moved { pending } => pending.fmt(formatter),
+            BlockerKind::Check { pending } => pending.fmt(formatter),
             BlockerKind::Arrival { pending } => pending.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
             BlockerKind::Secured { change, node, reason } => unsecured(formatter, *change, node, reason),

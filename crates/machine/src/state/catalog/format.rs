@@ -108,6 +108,8 @@ const PARTS: &[Part] = &[
     field!(recorded_moves),
     contract_field!(chains),
     contract_field!(row_schemas),
+    field!(row_checks),
+    field!(scan_ends),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

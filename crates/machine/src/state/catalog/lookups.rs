@@ -142,10 +142,18 @@ impl Catalog {
         application.versions.get(&self.upgrade(change)?.to)
     }
 
-    /// Returns the tables that store an application's current and dropped indexes.
+    /// Returns the upcoming version for which rows are checked. Any command that writes may call its `migrate`.
+    pub(crate) fn checked_for(&self, name: &str) -> Option<&ApplicationVersion> {
+        let to = self.row_checks.get(name)?.to;
+        self.applications.get(name)?.versions.get(&to)
+    }
+
+    /// Returns the tables that store an application's current and dropped indexes, and its row checks.
     pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
         let indexes = self.indexes.get(name).into_iter();
-        indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped).copied())
+        let indexes = indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped));
+        let checks = self.row_checks.get(name).into_iter().flat_map(|it| it.tables.keys());
+        indexes.chain(checks).copied()
     }
 
     /// Returns the moves of an application's running change, before its switch or while it can be reverted.

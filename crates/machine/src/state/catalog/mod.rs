@@ -97,6 +97,11 @@ pub struct Catalog {
     pub remainders: Section<BTreeMap<String, Vec<Store>>>,
     /// The moves of finalized and reverted versions, by application.
     pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
+    /// The row checks of upcoming changes, by application. Such an application also has an entry in `indexes`.
+    pub row_checks: Section<BTreeMap<String, crate::RowChecks>>,
+    /// The last key of each running background scan. A move is identified by its table of links and its number. An index,
+    /// a check or a conversion is identified by the table that it writes, and zero.
+    pub scan_ends: Section<BTreeMap<(TableId, u64), bytes::Bytes>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

@@ -7,18 +7,20 @@ use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
-use crate::tables::batch::next_rows;
+use crate::tables::checks::next_check;
 use crate::tables::model::timers::next_due;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
     Stop, StoredIndex, TableId, TimeMs, limits, refused,
 };
 
-/// Returns the next backfill batch for an application's indexes, of at most `rows` rows, if one is due.
+/// Returns the next backfill batch for an application's indexes or row checks, of at most `rows` rows, if one is due.
 #[must_use]
 pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
     let indexes = catalog.indexes.get(name).filter(|indexes| !indexes.paused)?;
-    let (id, index) = indexes.stored.iter().find(|(_, index)| index.done.is_none())?;
+    let Some((id, index)) = indexes.stored.iter().find(|(_, index)| index.done.is_none()) else {
+        return next_check(catalog, name, rows);
+    };
     // The rescan of a removed application waits until the application is installed again.
     if catalog.active_version(name).is_none() && catalog.running_change(name).is_none() {
         return None;
@@ -91,6 +93,12 @@ impl Machine {
         let name = &fill.application;
         let catalog = self.catalog.clone();
         let due = next_fill(&catalog, name, fill.rows).filter(|due| due == fill);
+        let check = due
+            .as_ref()
+            .and_then(|due| catalog.row_checks.get(name)?.tables.get(&due.index));
+        if let Some((tables, check)) = Tables::of(&catalog, name).zip(check) {
+            return self.check_rows(index, fill, (&tables, check), world);
+        }
         let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
         let nothing = BTreeMap::new();
         // An application that is being installed over existing rows has no active version.
@@ -103,7 +111,7 @@ impl Machine {
                 format!("the index batch for {name} is stale: the backfill has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
-        let mut found = next_rows(&*world.txn, stored.rows_of, &fill.after, fill.rows)?;
+        let mut found = self.scan_batch((fill.index, 0), &*world.txn, stored.rows_of, &fill.after, fill.rows)?;
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
         let has_elements = catalog.has(Feature::ElementIndexes) && stored.spec.element_field().is_some();
@@ -142,6 +150,7 @@ impl Machine {
             compared.samples.clear();
             self.position.digest.chain(&compared.to_bytes());
         }
+        self.catalog_mut().forget_ended_scans();
         Ok(Decision::Done { index })
     }
 
@@ -184,6 +193,8 @@ impl Machine {
                 if may_rescan && index.needs_samples() {
                     index.rescan(time);
                 }
+            } else if let Some(check) = self.catalog_mut().row_check_mut(id) {
+                delta.apply_to(&mut 0, &mut check.failed, &mut check.samples);
             }
         }
     }
@@ -223,11 +234,13 @@ impl Machine {
             let catalog = self.catalog_mut();
             catalog.written.remove(id);
             catalog.expiring.remove(id);
-            let indexes = &mut self.catalog_mut().indexes;
+            let indexes = &mut catalog.indexes;
             if let Some(indexes) = indexes.get_mut(application) {
                 indexes.dropped.remove(id);
             }
-            indexes.retain(|_, indexes| !indexes.stored.is_empty() || !indexes.dropped.is_empty());
+            indexes.retain(|name, indexes| {
+                !indexes.stored.is_empty() || !indexes.dropped.is_empty() || catalog.row_checks.contains_key(name)
+            });
             self.remove_idle_stores(application, &*world.txn)?;
         }
         Ok(Decision::Done { index })

@@ -11,7 +11,7 @@ mod backfill;
 
 use bytes::Bytes;
 
-use super::moves;
+use super::{checks, moves};
 use crate::{Catalog, ChangeId, Shape, Stage, StoredIndex, TableId, TableIndex, TimeMs, Version};
 
 pub(crate) use backfill::{blockers, rescan_incomplete};
@@ -41,6 +41,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     // Rows that are moved into new tables are indexed as they are written, so those tables need no backfill.
     let empty = empty.min(catalog.table_next);
     moves::settle(catalog, name, time);
+    checks::settle(catalog, name, empty);
     let known = catalog.indexes.get(name);
     let mut settled = known.cloned().unwrap_or_default();
     let mut before = std::mem::take(&mut settled.stored);
@@ -80,11 +81,12 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     }
     settled.dropped.extend(before.into_keys());
     catalog.table_next = table_next;
-    if settled.stored.is_empty() && settled.dropped.is_empty() {
-        drop(catalog.indexes.remove(name))
+    if settled.stored.is_empty() && settled.dropped.is_empty() && !catalog.row_checks.contains_key(name) {
+        catalog.indexes.remove(name);
     } else {
-        drop(catalog.indexes.insert(name.to_owned(), settled))
+        catalog.indexes.insert(name.to_owned(), settled);
     }
+    catalog.forget_ended_scans();
 }
 
 /// Returns the indexes that the application's versions need. The active version comes first, so that an index it needs

@@ -1,5 +1,6 @@
 //! The stored types and row encodings of indexes, table migrations, remainders, feeds and timers.
 
+pub(crate) mod checks;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod json;

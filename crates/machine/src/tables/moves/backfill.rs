@@ -84,7 +84,13 @@ impl Machine {
                 format!("the move batch for {name} is stale: the move has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
-        let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
+        let found = self.scan_batch(
+            (moving.links, fill.number),
+            &*world.txn,
+            one.from,
+            &fill.after,
+            fill.rows,
+        )?;
         let groups = (!found.more).then(|| next_groups(&catalog, &*world.txn, fill, one));
         let groups = groups.transpose()?.unwrap_or_default();
         let time = self.position.time;
@@ -130,6 +136,7 @@ impl Machine {
             compared.samples.clear();
             self.position.digest.chain(&compared.to_bytes());
         }
+        self.catalog_mut().forget_ended_scans();
         Ok(Decision::Done { index })
     }
 }

@@ -97,7 +97,7 @@ async fn blockers_quote_rows_only_to_their_readers() {
     node.add("gateway", &[]).await;
     let account = json!({"id": "classified", "owner": "Ada", "balance": 1});
     node.admin("POST", "/v1/apps/ledger/commands/open", &account).await;
-    // The module cannot convert rows to the new shape, so the verification fails and quotes the key.
+    // The module cannot convert rows to the new shape, so the row check and the verification both quote the key.
     let module = machine::Digest::of(&std::fs::read(app("ledger-1/ledger.wasm")).unwrap());
     let manifest = json!({
         "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
@@ -106,7 +106,10 @@ async fn blockers_quote_rows_only_to_their_readers() {
     });
     let plan = json!({"manifest": manifest, "code": {"module": module.to_string()}, "verify_data": true});
     node.admin("POST", "/v1/changes", &plan).await;
-    let quotes_row = |report: &Value| report["findings"].to_string().contains("classified");
+    let quotes_row = |report: &Value| {
+        let findings = report["findings"].as_array().into_iter().flatten();
+        findings.filter(|it| it.to_string().contains("classified")).count() >= 2
+    };
     node.wait_until("/v1/health", quotes_row).await;
 
     let redacted = json!(health(&node, "gateway").await);

@@ -122,7 +122,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "hotfix",
-        features: &[Feature::Remainders, Feature::ConversionRoutes],
+        features: &[Feature::Remainders, Feature::ConversionRoutes, Feature::RowChecks],
         run: |cluster| Box::pin(revert_and_hotfix(cluster)),
     },
     Step {

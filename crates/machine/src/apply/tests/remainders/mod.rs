@@ -1,5 +1,6 @@
 //! Tests that reverts lose nothing, with an application whose conversions each test defines.
 
+mod checks;
 mod layouts;
 mod moves;
 mod parts;

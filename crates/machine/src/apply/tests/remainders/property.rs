@@ -251,6 +251,7 @@ impl Model {
             (Operation::Fix, None) => self.shop.deploy(&self.layout),
             (Operation::Fix, Some(Stage::Switched)) => {
                 let fix = self.shop.plan_replacement(&self.next_layout());
+                while self.shop.prepare() {}
                 assert_eq!(self.shop.run.step(fix, Step::Switch), "done");
             }
             (Operation::Trap(..) | Operation::End | Operation::Fix, _) => {}

@@ -1,5 +1,6 @@
 //! Maintenance and scans of secondary indexes within a command.
 
+mod checks;
 mod restored;
 mod unique;
 
@@ -31,7 +32,7 @@ pub(crate) struct Indexing {
     pub(crate) parts: BTreeMap<(usize, Bytes), PartChange>,
     /// Rows that conflict with a written row in a unique index, and may have expired.
     conflicts: Vec<(TableId, Bytes)>,
-    /// Changes to the failure and duplicate counts of indexes, by the id of the index's storage table.
+    /// Changes to the failure and duplicate counts of indexes and row checks, by the id of their storage table.
     pub(crate) deltas: BTreeMap<TableId, ViolationDelta>,
     /// Written rows that a move must propagate to another version's tables.
     pub(crate) moved: Vec<(TableId, Bytes)>,
@@ -73,7 +74,11 @@ impl<'a> CommandContext<'a> {
     }
 
     pub(super) fn record_indexed(&mut self, table: TableId, key: &[u8]) {
-        if self.tables.indexes().is_some_and(|indexes| indexes.has_index_on(table)) {
+        if self
+            .tables
+            .indexes()
+            .is_some_and(|indexes| indexes.has_index_on(table) || self.row_check(table).is_some())
+        {
             let indexing = self.indexing.get_or_insert_default();
             indexing.written.push((table, Bytes::copy_from_slice(key)));
         }
@@ -108,6 +113,7 @@ impl<'a> CommandContext<'a> {
         written.sort_unstable();
         written.dedup();
         for (table, key) in written {
+            self.check_readable(table, &key, None).map_err(Misuse::Stop)?;
             let row = match self.effects.writes.get(table, &key) {
                 Some(row) => row.clone(),
                 // Only the row's expiry time has changed. Levels without this feature index the row as if it were
@@ -177,6 +183,7 @@ impl<'a> CommandContext<'a> {
 
     /// Updates a table's indexes for a row whose stored form has changed, although readers see the same document.
     pub(crate) fn reindex_row(&mut self, table: TableId, key: &[u8], row: &Row) -> Result<(), Stop> {
+        self.check_readable(table, key, Some(row))?;
         let stored = self.tables.indexes().into_iter().flat_map(|indexes| &indexes.stored);
         for (id, index) in stored.filter(|(_, index)| index.rows_of == table) {
             match self.index_row(*id, index, key, Some(row)) {

@@ -1,0 +1,212 @@
+//! Tests of the row checks before a switch, and of the ends of background scans.
+
+use super::*;
+
+const NUMBERED: &str = r#"{"type":"object","properties":{"n":{"type":"integer"}},"required":["n"]}"#;
+
+/// Returns a shop in which a version cannot convert a row whose field `bad` is that version's number.
+fn shop_at(level: Level) -> Shop {
+    let migrate = |version: u32, _, row: Value| (row["bad"] != version).then(|| json!({"n": row["n"]}));
+    Shop::new(
+        level,
+        &[table("items", 1, &[])],
+        Rc::new(migrate),
+        Rc::new(|_, input| input),
+    )
+}
+
+fn reshaped() -> Layout {
+    Layout::new(&[table("items", 2, &[1])], &[])
+}
+
+fn renamed() -> Layout {
+    let one = table_move("items", "things", programs("", ""), programs("", ""));
+    Layout::new(&[table("things", 1, &[])], &[one])
+}
+
+fn plan_with_schema(shop: &mut Shop, layout: &Layout, schema: &str) {
+    let Decision::Planned(change) = shop.try_plan(layout) else {
+        panic!("not planned")
+    };
+    let contracts = shop
+        .run
+        .machine
+        .catalog_mut()
+        .contracts
+        .entry("notes".into())
+        .or_default();
+    let schemas = &mut contracts.entry(Version(shop.version)).or_default().row_schemas;
+    schemas.insert(layout.tables[0].name.clone(), RowSchema::new(schema.into()));
+    shop.change = change;
+    shop.run.ready(1, change);
+    shop.run.ready(2, change);
+}
+
+/// Returns the number of failed rows, and the first sampled key.
+#[track_caller]
+fn failures(shop: &mut Shop) -> (u64, Bytes) {
+    match &shop.blockers()[..] {
+        [kind @ BlockerKind::Check { pending }] if kind.code() == "unfit_rows" => {
+            (pending.failed, pending.samples[0].key.clone())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn unconvertible_rows_block_until_repaired() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "b", json!({"bad": 2}));
+    shop.plan(&reshaped());
+    assert_eq!(shop.run.blocked_by(shop.change)[0].code(), "checked_rows");
+    assert_eq!(failures(&mut shop), (1, "b".into()));
+    shop.put("items", "a", json!({"bad": 2}));
+    assert_eq!(failures(&mut shop).0, 2);
+    shop.put("items", "b", json!({"n": 1, "dropped": true}));
+    assert_eq!(failures(&mut shop), (1, "a".into()));
+    shop.put("items", "a", Value::Null);
+    shop.step(Step::Switch);
+    assert!(!shop.catalog().has_derived());
+}
+
+#[test]
+fn approval_accepts_only_reported_tables() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "unreadable", json!({"bad": 2}));
+    shop.plan(&reshaped());
+    assert_eq!(shop.run.step(shop.change, Step::Approve), "step_refused");
+    assert_eq!(failures(&mut shop).0, 1);
+    shop.step(Step::Approve);
+    shop.step(Step::Switch);
+    shop.settle();
+    assert_eq!(
+        shop.run
+            .rows
+            .rows
+            .keys()
+            .filter(|(_, key)| key == b"unreadable")
+            .count(),
+        1
+    );
+    assert_eq!(shop.run.machine.digest().rows, shop.run.summed());
+}
+
+#[test]
+fn repaired_samples_are_replaced() {
+    let mut shop = shop_at(LEVEL_MAX);
+    let keys = (0..crate::limits::CONVERSION_SAMPLES_MAX).map(|it| it.to_string());
+    for key in keys.clone().chain(["last".to_owned()]) {
+        shop.put("items", &key, json!({"bad": 2}));
+    }
+    shop.plan(&reshaped());
+    shop.settle();
+    keys.for_each(|key| shop.put("items", &key, Value::Null));
+    assert_eq!(failures(&mut shop), (1, "last".into()));
+}
+
+#[test]
+fn schema_violations_block_the_switch() {
+    for layout in [Layout::new(&[table("items", 1, &[])], &[]), reshaped(), renamed()] {
+        let mut shop = shop_at(LEVEL_MAX);
+        shop.put("items", "a", json!({"n": "one"}));
+        plan_with_schema(&mut shop, &layout, NUMBERED);
+        assert_eq!(failures(&mut shop), (1, "a".into()));
+        shop.put("items", "a", json!({"n": 1}));
+        shop.step(Step::Switch);
+        shop.step(Step::Finalize);
+        shop.settle();
+        plan_with_schema(
+            &mut shop,
+            &Layout::new(&layout.tables, &[]),
+            &NUMBERED.replace("integer", "number"),
+        );
+        assert_eq!(
+            shop.run.blocked_by(shop.change),
+            [],
+            "a compatible schema needs no scan"
+        );
+    }
+}
+
+#[test]
+fn replacement_is_checked_again() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "a", json!({"bad": 3}));
+    shop.upgrade(&reshaped());
+    shop.plan(&reshaped().replacing());
+    assert_eq!(failures(&mut shop), (1, "a".into()));
+}
+
+#[test]
+fn expired_rows_do_not_block() {
+    let mut shop = shop_at(LEVEL_MAX);
+    for (key, at) in [("a", 50_000), ("b", 90_000)] {
+        shop.write(json!([["items", key, {"bad": 2}], ["/until/items", key, at]]));
+    }
+    shop.run.time = 60_000;
+    shop.plan(&reshaped());
+    assert_eq!(failures(&mut shop), (1, "b".into()));
+    shop.run_timers(90_000);
+    shop.step(Step::Switch);
+}
+
+#[test]
+fn check_can_be_paused() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.plan(&reshaped());
+    for paused in [true, false] {
+        shop.apply(Body::ControlConversion(ControlConversion {
+            application: "notes".into(),
+            paused: Some(paused),
+            rate: None,
+        }));
+        assert_eq!(shop.blockers().len(), usize::from(paused));
+    }
+}
+
+#[test]
+fn level_three_checks_no_rows() {
+    let mut shop = shop_at(Level(3));
+    shop.put("items", "a", json!({"bad": 2}));
+    shop.plan(&reshaped());
+    assert_eq!(shop.run.blocked_by(shop.change), []);
+}
+
+#[test]
+fn inserts_cannot_outrun_scans() {
+    let mut indexed = Layout::new(&[table("items", 1, &[])], &[]);
+    indexed.contract.indexes.push(TableIndex {
+        name: "n".into(),
+        table: "items".into(),
+        fields: vec!["/n".into()],
+        unique: false,
+    });
+    for (layout, is_final) in [
+        (reshaped(), false),
+        (renamed(), false),
+        (indexed, false),
+        (reshaped(), true),
+    ] {
+        let mut shop = shop_at(LEVEL_MAX);
+        shop.write(json!([["items", "a", {"n": 1}], ["items", "b", {"n": 1}]]));
+        if is_final {
+            shop.deploy(&layout);
+        } else {
+            shop.plan(&layout);
+        }
+        let mut inserted = 0;
+        while shop.work() {
+            inserted += 1;
+            assert!(inserted < 9, "the scan does not end");
+            shop.put("items", &format!("c{inserted}"), json!({"n": 1}));
+        }
+        assert!(shop.catalog().scan_ends.is_empty());
+        if !is_final {
+            shop.step(Step::Switch);
+        }
+        assert_eq!(
+            shop.rows(&layout.tables[0].name).as_object().unwrap().len(),
+            2 + inserted
+        );
+    }
+}

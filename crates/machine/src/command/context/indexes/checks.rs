@@ -1,0 +1,78 @@
+//! Checks that the upcoming version can read a row.
+
+use bytes::Bytes;
+
+use crate::command::context::{CommandContext, RowId};
+use crate::{Misuse, Row, RowCheck, RowViolation, Stop, TableId, Unconverted};
+
+impl<'a> CommandContext<'a> {
+    /// Returns a table's check and its id. Trial runs of other versions are not checked.
+    pub(super) fn row_check(&self, table: TableId) -> Option<(TableId, &'a RowCheck)> {
+        let tables = self.tables;
+        let checks = tables.catalog.row_checks.get(self.application())?;
+        let (id, check) = checks.tables.iter().find(|(_, check)| check.rows_of == table)?;
+        (checks.from == tables.version.manifest.version).then_some((*id, check))
+    }
+
+    /// Records whether the upcoming version can read a row, if its table is checked. `replacement` is a row that is about
+    /// to replace the current one. The record does not count towards the command's size limit.
+    pub(crate) fn check_readable(&mut self, table: TableId, key: &[u8], replacement: Option<&Row>) -> Result<(), Stop> {
+        let Some((id, check)) = self.row_check(table) else {
+            return Ok(());
+        };
+        let reason = match self.schema_violation(check, key, replacement) {
+            Ok(reason) => reason,
+            Err(Misuse::Failed(failure)) => Some(failure.to_string()),
+            Err(Misuse::Stop(stop)) => return Err(stop),
+        };
+        let had_failed = match self.effects.writes.get(id, key) {
+            Some(marker) => marker.is_some(),
+            None => self.state.get(id, key)?.is_some(),
+        };
+        if !had_failed && reason.is_none() {
+            return Ok(());
+        }
+        self.effects
+            .writes
+            .insert(id, key, reason.as_ref().map(|_| Row::system(Bytes::new())));
+        let delta = self.index_delta(id);
+        delta.failed += i64::from(reason.is_some()) - i64::from(had_failed);
+        delta.forget(key);
+        if let Some(reason) = reason {
+            let Unconverted { key, reason } = Unconverted::new(Bytes::copy_from_slice(key), reason);
+            delta.add_sample(RowViolation {
+                key,
+                duplicate_of: None,
+                reason,
+            });
+        }
+        Ok(())
+    }
+
+    /// Describes how a row violates the upcoming version's schema, if it does. Fails if it cannot be converted.
+    fn schema_violation(
+        &mut self,
+        check: &RowCheck,
+        key: &[u8],
+        replacement: Option<&Row>,
+    ) -> Result<Option<String>, Misuse> {
+        let catalog = self.tables.catalog;
+        let current = self.row(check.rows_of, key)?;
+        let Some((row, reader)) = replacement
+            .or(current.as_ref())
+            .zip(catalog.checked_for(self.application()))
+        else {
+            return Ok(None);
+        };
+        if self.is_expired(check.rows_of, key)? {
+            return Ok(None);
+        }
+        let document = self.read_as(reader, RowId::new(&check.table, check.rows_of, key), row, check.shape)?;
+        let schema = catalog.row_schema(self.application(), reader.manifest.version, &check.table);
+        let violation = schema.and_then(|schema| schema.parsed().violation(&document));
+        Ok(violation.map(|it| match it.pointer.as_str() {
+            "" => it.reason.to_owned(),
+            pointer => format!("{} at {pointer:?}", it.reason),
+        }))
+    }
+}

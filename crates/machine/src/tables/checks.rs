@@ -1,0 +1,218 @@
+//! Row checks, which block an upgrade's switch while the new version could not read some rows.
+//!
+//! A check works like a pending index that lists only the failed rows. [`FillIndex`] entries scan the stored rows, with
+//! the rate and the pause of the application's indexes, and each command checks the rows that it writes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::batch::{Prefetched, RowBatch, next_rows};
+use super::model::schema::{Compatibility, compare};
+use crate::command::context::{CommandContext, Tables};
+use crate::log::codec::Codec;
+use crate::manifest::TableSpec;
+use crate::state::machine::{Machine, World};
+use crate::{
+    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, PendingCheck, RowCheck, RowChecks, Stage,
+    Stop, TableId, Upgrade, Version, limits,
+};
+
+/// Returns whether the operator has disabled the row checks of a change.
+fn skips_scan(_catalog: &Catalog, _change: ChangeId) -> bool {
+    false
+}
+
+/// Begins the checks of a change that has become ready, and ends those of any other change. Tables with an id of at least
+/// `empty` are known to have no rows.
+pub(super) fn settle(catalog: &mut Catalog, name: &str, empty: TableId) {
+    let ready = catalog
+        .upcoming_change(name)
+        .filter(|(_, change, _)| change.stage == Stage::Ready);
+    let due = ready
+        .map(|(id, ..)| id)
+        .filter(|id| catalog.has(Feature::RowChecks) && !skips_scan(catalog, *id));
+    if catalog.row_checks.get(name).map(|checks| checks.change) == due {
+        return;
+    }
+    for (id, check) in catalog.row_checks.remove(name).into_iter().flat_map(|it| it.tables) {
+        catalog.written.remove(&id);
+        if check.failed > 0 {
+            catalog.indexes.entry(name.to_owned()).or_default().dropped.insert(id);
+        }
+    }
+    if let Some(checks) = due.and_then(|change| plan(catalog, change, empty))
+        && let Some(last) = checks.tables.keys().next_back()
+    {
+        catalog.table_next = TableId(last.0 + 1);
+        catalog.row_checks.insert(name.to_owned(), checks);
+    }
+}
+
+fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks> {
+    let upgrade = catalog.upgrade(change)?;
+    let (name, from, to) = (&upgrade.application, upgrade.from?, upgrade.to);
+    let declared = &catalog.applications.get(name)?.versions.get(&to)?.manifest.tables;
+    let checked = declared.iter().filter(|table| needs_check(catalog, upgrade, table));
+    let checks = checked.filter_map(|table| {
+        let rows_of = catalog.table_of(name, to, &table.name)?;
+        Some(RowCheck {
+            table: table.name.clone(),
+            rows_of,
+            shape: table.shape,
+            reached: Bytes::new(),
+            scanned: 0,
+            done: rows_of >= empty,
+            approved: false,
+            failed: 0,
+            samples: Vec::new(),
+        })
+    });
+    let tables: BTreeMap<_, _> = (catalog.table_next.0..).map(TableId).zip(checks).collect();
+    Some(RowChecks {
+        change,
+        from,
+        to,
+        tables,
+    })
+}
+
+fn needs_check(catalog: &Catalog, upgrade: &Upgrade, table: &TableSpec) -> bool {
+    let name = &upgrade.application;
+    let schema_in = |version: Version| catalog.row_schema(name, version, &table.name);
+    if catalog.moved_to(name, &table.name).is_some() {
+        return schema_in(upgrade.to).is_some();
+    }
+    let shape_in = |version: Version| {
+        let version = catalog.applications.get(name)?.versions.get(&version)?;
+        Some(version.manifest.table(&table.name)?.shape)
+    };
+    // A replacement also takes over the conversions of the open change.
+    let original = catalog.running_change(name).and_then(|(.., open)| open.from);
+    if upgrade.from.and_then(shape_in) != Some(table.shape)
+        || original.and_then(shape_in).is_some_and(|shape| shape != table.shape)
+    {
+        return true;
+    }
+    schema_in(upgrade.to).is_some_and(|new| {
+        let old = upgrade.from.and_then(schema_in);
+        old.is_none_or(|old| compare(old.parsed(), new.parsed()) != Compatibility::Compatible)
+    })
+}
+
+/// Returns whether a check waits for an operator. The target rows of a merge are incomplete until all of its moves have
+/// finished, so their failures do not count before then.
+fn has_failed(catalog: &Catalog, name: &str, check: &RowCheck) -> bool {
+    let mut moves = catalog.moving(name).into_iter().flat_map(|moving| &moving.moves);
+    check.done && check.failed > 0 && !check.approved && moves.all(|one| one.to != check.rows_of || one.done.is_some())
+}
+
+/// Returns the next batch of a check that has rows left to scan, or whose sampled rows have all been repaired.
+pub(super) fn next_check(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
+    let is_due = |check: &RowCheck| !check.done || (check.samples.is_empty() && has_failed(catalog, name, check));
+    let (id, check) = catalog
+        .row_checks
+        .get(name)?
+        .tables
+        .iter()
+        .find(|(_, check)| is_due(check))?;
+    Some(FillIndex {
+        application: name.to_owned(),
+        index: *id,
+        after: check.reached.clone(),
+        rows,
+    })
+}
+
+fn of_change(catalog: &Catalog, change: ChangeId) -> Option<(&String, &RowChecks)> {
+    catalog.row_checks.iter().find(|(_, checks)| checks.change == change)
+}
+
+/// Returns the blockers of a change's switch that are caused by its row checks.
+pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
+    let Some((name, checks)) = of_change(catalog, change) else {
+        return Vec::new();
+    };
+    let blocking = checks
+        .tables
+        .values()
+        .filter(|check| !check.done || has_failed(catalog, name, check));
+    let pending = blocking.map(|check| PendingCheck {
+        change,
+        application: name.clone(),
+        version: checks.to,
+        table: check.table.clone(),
+        scanned: check.scanned,
+        paused: catalog.indexes.get(name).is_some_and(|indexes| indexes.paused),
+        failed: if check.done { check.failed } else { 0 },
+        samples: check.samples.clone(),
+    });
+    pending.map(|pending| BlockerKind::Check { pending }).collect()
+}
+
+/// Returns the checks of a change that wait for an operator.
+pub(crate) fn failed(catalog: &Catalog, change: ChangeId) -> Vec<TableId> {
+    let Some((name, checks)) = of_change(catalog, change) else {
+        return Vec::new();
+    };
+    let failed = checks
+        .tables
+        .iter()
+        .filter(|(_, check)| has_failed(catalog, name, check));
+    failed.map(|(id, _)| *id).collect()
+}
+
+impl Catalog {
+    pub(crate) fn row_check_mut(&mut self, id: TableId) -> Option<&mut RowCheck> {
+        self.row_checks
+            .values_mut()
+            .find_map(|checks| checks.tables.get_mut(&id))
+    }
+}
+
+impl Machine {
+    /// Applies a batch that [`next_check`] has returned.
+    pub(super) fn check_rows(
+        &mut self,
+        index: Index,
+        fill: &FillIndex,
+        (tables, check): (&Tables<'_>, &RowCheck),
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let (found, resampled) = if check.done {
+            let failed = next_rows(&*world.txn, fill.index, &[], limits::CONVERSION_SAMPLES_MAX as u64)?;
+            (RowBatch::default(), failed.rows)
+        } else {
+            (
+                self.scan_batch((fill.index, 0), &*world.txn, check.rows_of, &fill.after, fill.rows)?,
+                Vec::new(),
+            )
+        };
+        let state = Prefetched {
+            state: &*world.txn,
+            table: check.rows_of,
+            batch: &found,
+        };
+        let time = self.position.time;
+        let mut context = CommandContext::writing(tables, &state, world.converter, time, index, (index.0, 0));
+        for (key, _) in found.rows.iter().chain(&resampled) {
+            context.check_readable(check.rows_of, key, None)?;
+        }
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        world.converter.end_entry();
+        self.commit_indexing(&fill.application, indexing, effects, world)?;
+        if let Some(check) = self.catalog_mut().row_check_mut(fill.index) {
+            check.scanned += found.rows.len() as u64;
+            if let Some((last, _)) = found.rows.last() {
+                check.reached = last.clone();
+            }
+            check.done = !found.more;
+            // Nodes compare the progress of the scan, but not the human-readable samples.
+            let mut compared = check.clone();
+            compared.samples.clear();
+            self.position.digest.chain(&compared.to_bytes());
+        }
+        self.catalog_mut().forget_ended_scans();
+        Ok(Decision::Done { index })
+    }
+}
