@@ -130,6 +130,8 @@ fn panicking_version_is_blocked_before_switch() {
         reshaped.tables[0].converts = vec![Shape(1)];
         let examined = Safeguards {
             verify_data: true,
+            // The row check would run the panicking native code in apply.
+            skip_scan: true,
             ..Safeguards::default()
         };
         let change = planned(&world, &all, reshaped, examined).await;

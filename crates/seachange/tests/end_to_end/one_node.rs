@@ -378,7 +378,7 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     with_two_accounts_of(&line, LARGE_BALANCES);
     let broken = app("ledger-3").display().to_string();
     let mut request = vec!["app", "upgrade", "ledger", &broken, "--rehearse", "30"];
-    request.extend(["--differences-max", "1000000"]);
+    request.extend(["--differences-max", "1000000", "--skip-scan"]);
     for expected in [
         "reply:transfer",
         "events:ledger.transfers",
@@ -399,7 +399,7 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     };
     line.ok(&["change", "abort", &last(&line)["id"].to_string()]);
 
-    line.ok(&["app", "upgrade", "ledger", &broken]);
+    line.ok(&["app", "upgrade", "ledger", &broken, "--skip-scan"]);
     transfer(&line, 13);
     let change = last(&line);
     let cause = &change["reverted"]["cause"];
