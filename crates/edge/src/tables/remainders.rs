@@ -23,7 +23,7 @@ use crate::service::{Api, Written};
 
 problems!(SummaryProblems: READ);
 problems!(ValuesProblems: READ, &[Code::UnknownTable]);
-problems!(PurgeProblems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
+problems!(PurgeProblems: WRITE, &[Code::UnknownApplication, Code::UnknownTable, Code::ChangeRefused]);
 
 impl Parameters for RemainderParameters {
     const NAMES: &'static [&'static str] = &["limit", "cursor"];

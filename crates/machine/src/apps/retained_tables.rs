@@ -163,9 +163,8 @@ impl Machine {
         if let Some((id, running, upgrade)) = self.catalog.running_change(application) {
             return Ok(preconditions::change_running(id, running, upgrade));
         }
-        let is_source = |moving: &crate::RunningMoves| moving.is_source(id, false);
         crate::tables::remainders::stores::discard(self.catalog_mut(), application, &|store| {
-            store.rows_of() == Some(id) || store.moves().is_some_and(is_source)
+            store.rows_of() == Some(id) || store.has_source(id)
         });
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();

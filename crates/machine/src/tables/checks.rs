@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// Returns whether the operator has disabled the row checks of a change.
-fn skips_scan(_catalog: &Catalog, _change: ChangeId) -> bool {
-    false
+fn skips_scan(catalog: &Catalog, change: ChangeId) -> bool {
+    catalog.safeguards(change).is_some_and(|it| it.skip_scan)
 }
 
 /// Begins the checks of a change that has become ready, and ends those of any other change. Tables with an id of at least

@@ -230,6 +230,7 @@ impl Machine {
             let reason = format!("table {id} of {application} is not awaiting deletion");
             return Ok(refused("no_filling", reason));
         }
+        self.remove_groups(application, *id, limits::PURGE_ROWS_MAX, world)?;
         if self.delete_rows(*id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();
             catalog.written.remove(id);

@@ -65,6 +65,26 @@ fn next_groups(
     next_rows(state, store, (&restored[..]).max(&[RECORD]), fill.rows)
 }
 
+/// Processes a batch of rows, followed by a batch of groups if all rows fit into the entry. Returns the number of
+/// processed rows.
+fn visit<'a>(
+    context: &mut CommandContext<'a>,
+    directed: DirectedMove<'a>,
+    rows: &RowBatch,
+    groups: &RowBatch,
+) -> Result<usize, Misuse> {
+    let mut keys = rows.rows.iter().map(|(key, _)| key);
+    if directed.back {
+        keys.try_for_each(|key| context.check_stored_row(directed, key))?;
+    } else {
+        context.backfill_rows(directed, &mut keys)?;
+    }
+    if keys.len() == 0 {
+        (groups.rows.iter()).try_for_each(|(key, _)| context.restore_orphan(directed, key))?;
+    }
+    Ok(rows.rows.len() - keys.len())
+}
+
 impl Machine {
     /// Moves the next batch of a table's rows. Refuses a batch that is not the one due.
     pub(crate) fn fill_table(
@@ -84,7 +104,7 @@ impl Machine {
                 format!("the move batch for {name} is stale: the move has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
-        let found = self.scan_batch(
+        let mut found = self.scan_batch(
             (moving.links, fill.number),
             &*world.txn,
             one.from,
@@ -105,23 +125,17 @@ impl Machine {
             number,
             back: moving.switched,
         };
-        let mut keys = found.rows.iter().map(|(key, _)| key);
-        let visited = if moving.switched {
-            keys.try_for_each(|key| context.check_stored_row(directed, key))
-        } else {
-            context.propagate_rows(directed, keys)
-        };
-        let mut keys = groups.rows.iter().map(|(key, _)| key);
-        match visited.and_then(|()| keys.try_for_each(|key| context.restore_orphan(directed, key))) {
-            Ok(()) => {}
-            Err(Misuse::Stop(stop)) => return Err(stop),
+        let visited = visit(&mut context, directed, &found, &groups).map_err(|misuse| match misuse {
+            Misuse::Stop(stop) => stop,
             // A row that cannot be moved is recorded with the move, so this error is unexpected.
-            Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
-        }
+            Misuse::Failed(failure) => Stop::Fault(failure.message()),
+        })?;
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
+        found.more |= visited < found.rows.len();
+        found.rows.truncate(visited);
         self.commit_indexing(name, indexing, effects, world)?;
-        if let Some((last, _)) = groups.rows.last() {
+        if let Some((last, _)) = groups.rows.last().filter(|_| !found.more) {
             stores::advance(self.catalog_mut(), name, one.to, last);
         }
         let moving = self.catalog_mut().moving_mut(name);

@@ -100,6 +100,36 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
+    /// Removes the groups of the first `count` rows of a table, which are about to be deleted.
+    pub(crate) fn remove_groups(
+        &mut self,
+        name: &str,
+        table: TableId,
+        count: usize,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        let has_groups = catalog.stores(name).iter().any(|store| store.has_source(table));
+        let Some(tables) = Tables::of(&catalog, name).filter(|_| has_groups) else {
+            return Ok(());
+        };
+        let mut keys = Vec::new();
+        world.txn.scan(table, b"", None, false, &mut |key, _| {
+            keys.push(key.to_vec());
+            keys.len() < count
+        })?;
+        let (time, index) = (self.position.time, self.position.applied);
+        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        if let Err(Misuse::Stop(stop)) = keys
+            .iter()
+            .try_for_each(|key| context.remove_reverted_groups(table, key))
+        {
+            return Err(stop);
+        }
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        self.commit_indexing(name, indexing, effects, world)
+    }
+
     /// Expires the record `key` if `table` is one of the application's stores.
     pub(crate) fn expire_remainder(
         &mut self,

@@ -241,3 +241,47 @@ fn purging_an_unknown_table_is_refused() {
     assert_rejected(&unknown, "unknown_table", "typo");
     assert!(known.iter().all(|it| matches!(it, Decision::Done { .. })), "{known:?}");
 }
+
+#[test]
+fn reverted_values_follow_another_move() {
+    let mut shop = shop(&["users", "codes"]);
+    shop.upgrade(&merged());
+    shop.put("users", "1", json!({"name": "a", "x": "secret"}));
+    shop.revert();
+    shop.upgrade(&layout(
+        &["people", "codes"],
+        &[table_move("users", "people", programs("", ""), programs("", ""))],
+    ));
+    shop.step(Step::Finalize);
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"1/x="secret""#]);
+    shop.put("people", "1", Value::Null);
+    shop.settle();
+    assert!(!shop.stores_text("secret"));
+}
+
+#[test]
+fn large_groups_span_several_batches() {
+    let mut shop = shop(&["users", "codes"]);
+    shop.upgrade(&merged());
+    for key in 0..20 {
+        shop.put(
+            "users",
+            &key.to_string(),
+            json!({"name": "a", "x": "s".repeat(1_000_000)}),
+        );
+    }
+    shop.revert();
+    shop.plan(&merged());
+    shop.apply(Body::FillTable(next_move(shop.catalog(), "notes", 100).unwrap()));
+    assert_eq!(shop.blockers(), []);
+}
+
+#[test]
+fn part_without_a_key_blocks() {
+    let mut shop = shop(&["users"]);
+    shop.put("users", "1", json!({"code": "c"}));
+    let mut mistyped = split_by_code();
+    mistyped.contract.moves[1].forward.key = programs("typo", "").key;
+    shop.plan(&mistyped);
+    assert_ne!(shop.blockers(), []);
+}

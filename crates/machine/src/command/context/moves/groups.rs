@@ -42,6 +42,31 @@ impl<'a> CommandContext<'a> {
         }
     }
 
+    /// Returns the groups that a row has as a source of reverted moves, other than those that are running again.
+    pub(in crate::command::context) fn reverted_groups(
+        &self,
+        table: TableId,
+        key: &[u8],
+    ) -> Result<Vec<(&'a Store, Group)>, Misuse> {
+        let mut groups = Vec::new();
+        for store in self
+            .stores()
+            .iter()
+            .filter(|it| it.target().is_none() && it.has_source(table))
+        {
+            groups.extend(self.group_of(store, table, key)?.map(|group| (store, group)));
+        }
+        Ok(groups)
+    }
+
+    /// Removes the groups of a row whose table is being deleted. Its move has copied their values.
+    pub(crate) fn remove_reverted_groups(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
+        let groups = self.reverted_groups(table, key)?;
+        groups
+            .iter()
+            .try_for_each(|(store, group)| self.remove_group(store, group))
+    }
+
     /// Returns the group of the target row `place`.
     pub(super) fn group_at(&self, directed: DirectedMove<'a>, place: &[u8]) -> Result<Option<Group>, Misuse> {
         let Some(store) = self.group_store(directed) else {

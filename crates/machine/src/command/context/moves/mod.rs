@@ -219,6 +219,25 @@ impl<'a> CommandContext<'a> {
         client_state
     }
 
+    /// Propagates rows until `keys` ends, or the entry has written enough. A target row with its restored values can be
+    /// much larger than its source row.
+    pub(crate) fn backfill_rows(
+        &mut self,
+        directed: DirectedMove<'a>,
+        keys: &mut dyn Iterator<Item = &Bytes>,
+    ) -> Result<(), Misuse> {
+        if self.group_store(directed).is_none() {
+            return self.propagate_rows(directed, keys);
+        }
+        while self.effects.bytes < limits::EFFECTS_BYTES_MAX / 4
+            && let Some(key) = keys.next()
+        {
+            self.propagate_row(directed, key)?;
+        }
+        // This completes the resulting index updates and resolved conflicts.
+        self.propagate_rows(directed, [])
+    }
+
     fn propagate_row(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
         let client_state = if self.effects.bytes > limits::EFFECTS_BYTES_MAX {
             Err(directed.failed_with(key, "too much was written at once: write the row again, by itself"))

@@ -207,7 +207,13 @@ impl<'a> CommandContext<'a> {
         key: &[u8],
         place: Option<&[u8]>,
     ) -> Result<(), Misuse> {
-        if self.group_store(directed).is_none() || !directed.is_first_of_source() {
+        if self.group_store(directed).is_none() {
+            return Ok(());
+        }
+        if place.is_none() && self.omits_fields(directed, key)? {
+            return Err(directed.failed_with(key, "no move takes its listed fields, because their new key is null"));
+        }
+        if !directed.is_first_of_source() {
             return Ok(());
         }
         if let Some(place) = place
@@ -223,6 +229,24 @@ impl<'a> CommandContext<'a> {
         }
         let what = if place.is_some() { "document" } else { "key" };
         Err(directed.failed_with(key, format!("no move takes this row, because its new {what} is null")))
+    }
+
+    /// Returns whether a row has any of the fields that a move lists, and no move with those fields takes the row.
+    fn omits_fields(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {
+        let program = &directed.direction().document;
+        if !matches!(program, Some(crate::MoveProgram::Pick { .. })) {
+            return Ok(false);
+        }
+        for one in directed
+            .sharing_source()
+            .filter(|one| one.direction().document == *program)
+        {
+            if attempt(self.takes(one, key))? != Some(false) {
+                return Ok(false);
+            }
+        }
+        let document = self.source_document(directed, key)?;
+        Ok(self.moved_document(directed, key, document, None)?.is_some())
     }
 
     fn takes(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<bool, Misuse> {

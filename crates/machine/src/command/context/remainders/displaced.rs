@@ -61,13 +61,16 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Copies a row's displaced values to the target of its move, so that they outlive the source table. The values of
-    /// reverted shapes become displaced values too, because those shapes cannot return in the target.
+    /// reverted layouts become displaced values too, because those layouts cannot return in the target.
     pub(in crate::command::context) fn copy_displaced(&mut self, from: RowId<'_>, to: RowId<'_>) -> Result<(), Misuse> {
         let Some(store) = self.displaced_store(from.id) else {
             return Ok(());
         };
         for Displaced { table, version, item } in self.displaced_values(store, from.key)? {
             self.displace(to, &table, version, &[item])?;
+        }
+        for (store, group) in self.reverted_groups(from.id, from.key)? {
+            self.displace(to, &store.table, store.version, &group.items)?;
         }
         for (store, items) in self.reverted_values(from)? {
             self.displace(to, &store.table, store.version, &items)?;

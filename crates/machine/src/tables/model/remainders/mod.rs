@@ -99,6 +99,10 @@ impl Store {
         }
     }
 
+    pub(crate) fn has_source(&self, table: TableId) -> bool {
+        self.moves().is_some_and(|moving| moving.is_source(table, false))
+    }
+
     pub(crate) fn target(&self) -> Option<TableId> {
         match self.contents {
             Contents::Moved { target, .. } => target,
