@@ -68,6 +68,8 @@ impl sdk::Application for Tickets {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         let batch: Batch = command.json()?;
         let mut model = context.table::<Model>("model").get("all")?.unwrap_or_default();
+        let now_ms = context.time_ms();
+        model.remove_expired(now_ms);
         for table in ["reshaped".to_owned(), format!("moved{}", self.version)] {
             self.check(context, &table, &model)?;
             for (key, operation) in &batch.operations {
@@ -75,7 +77,7 @@ impl sdk::Application for Tickets {
             }
         }
         for (key, operation) in &batch.operations {
-            model.apply(self.version, key, *operation);
+            model.apply(self.version, now_ms, key, *operation);
         }
         context.table("model").put("all", &model)?;
         if batch.traps_in == Some(self.version) {
@@ -125,12 +127,18 @@ impl Tickets {
     }
 
     fn write(&self, context: &mut Context<'_>, table: &str, key: &str, operation: Operation) -> Result<(), Refusal> {
+        let now_ms = context.time_ms();
         let mut table = context.table::<Value>(table);
         let initial = || json!({"count": 0, "state": "open", detail_field(self.version): 0});
         let mut document = table.get(key)?.unwrap_or_else(initial);
         match operation {
             Operation::Delete => {
                 table.delete(key);
+                return Ok(());
+            }
+            Operation::ExpireAfter(ms) => {
+                table.put(key, &document)?;
+                table.expire(key, now_ms + ms);
                 return Ok(());
             }
             Operation::Increment => document["count"] = json!(document["count"].as_u64().map(|count| count + 1)),

@@ -163,7 +163,15 @@ fn draw_batch(context: &Context, traps_in: Option<u16>) -> String {
         };
         (context.below(KEYS).to_string(), operation)
     };
-    let operations = (0..OPERATIONS_PER_COMMAND).map(draw).collect();
+    let mut operations = Vec::new();
+    for (key, operation) in (0..OPERATIONS_PER_COMMAND).map(draw) {
+        // Only a copy of each ticket expires, so that the original lives through several changes.
+        let copy = format!("expiring{key}");
+        operations.extend([(key, operation), (copy.clone(), operation)]);
+        if let Operation::SetDetail(detail) = operation {
+            operations.push((copy, Operation::ExpireAfter(3 * detail)));
+        }
+    }
     let batch = Batch { operations, traps_in };
     let payload = json!(batch).to_string();
     tracing::debug!("reverts: {payload}");

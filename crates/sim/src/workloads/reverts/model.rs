@@ -14,6 +14,8 @@ pub(super) enum Operation {
     /// Changes the field that only the active version has.
     SetDetail(u64),
     SetState(State),
+    /// Makes the ticket expire after this many milliseconds of log time.
+    ExpireAfter(u64),
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +45,7 @@ pub(super) fn detail_field(version: u16) -> String {
 struct Ticket {
     count: u64,
     is_closed: bool,
+    expires_at_ms: Option<u64>,
     /// The versions that read the state as `Held`.
     held_in: BTreeSet<u16>,
     /// The last detail that each version wrote.
@@ -83,8 +86,15 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub fn apply(&mut self, version: u16, key: &str, operation: Operation) {
+    pub fn remove_expired(&mut self, now_ms: u64) {
+        self.tickets
+            .retain(|_, it| it.expires_at_ms.is_none_or(|at| at > now_ms));
+    }
+
+    pub fn apply(&mut self, version: u16, now_ms: u64, key: &str, operation: Operation) {
         let mut ticket = self.tickets.remove(key).unwrap_or_default();
+        // Writing a row removes its expiry time.
+        ticket.expires_at_ms = None;
         match operation {
             Operation::Delete => return,
             Operation::Increment => ticket.count += 1,
@@ -92,6 +102,7 @@ impl Model {
                 ticket.details.insert(version, detail);
             }
             Operation::SetState(state) => ticket.set_state(version, state),
+            Operation::ExpireAfter(ms) => ticket.expires_at_ms = Some(now_ms + ms),
         }
         self.tickets.insert(key.to_owned(), ticket);
     }
