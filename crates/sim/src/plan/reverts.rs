@@ -1,4 +1,4 @@
-//! The plans of the reverts suite: the workload `reverts` under mixed faults, at the highest level.
+//! The plans of the reverts suite: the workload `reverts` or `releases` under mixed faults, at the highest level.
 
 use super::{Fault, Plan, victims};
 use crate::fleet::Number;
@@ -16,6 +16,11 @@ pub(super) fn plan(seed: u64) -> Script {
     plan.victims = victims;
     plan.draw(&Fault::ALL);
     let mut script = plan.into_script(seed, NODES, 0, None);
-    script.workloads = vec![Workload::Reverts];
+    let workload = if seed % 3 == 2 {
+        Workload::Releases
+    } else {
+        Workload::Reverts
+    };
+    script.workloads = vec![workload];
     script
 }

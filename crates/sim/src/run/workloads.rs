@@ -5,7 +5,7 @@ use super::{Run, SET_UP_MAX};
 use crate::fleet::{FIRST, HTTP_PORT, Machine, data, start_client_machine};
 use crate::oracles::watch::Finding;
 use crate::script::Script;
-use crate::workloads::{Target, Workload, calls};
+use crate::workloads::{Target, Workload, calls, releases};
 use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
@@ -41,6 +41,8 @@ impl Run {
                 calls::RECEIVER
             } else if workload == Workload::Reverts {
                 REVERTS_HOST
+            } else if workload == Workload::Releases {
+                releases::HOST
             } else {
                 Host(HOST_FIRST + workload as u8)
             };

@@ -10,6 +10,7 @@ mod expiry;
 mod indexes;
 mod kafka;
 mod migration;
+pub mod releases;
 mod reverts;
 mod timers;
 mod tokens;
@@ -54,11 +55,13 @@ pub enum Workload {
     Calls,
     /// Upgrades, reverts and finalizations of an application whose conversions are lossy.
     Reverts,
+    /// Upgrades and reverts of small applications, each of which checks one guarantee.
+    Releases,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 10] = [
+    pub const ALL: [Workload; 11] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -69,16 +72,22 @@ impl Workload {
         Workload::KafkaRecovery,
         Workload::Calls,
         Workload::Reverts,
+        Workload::Releases,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
     /// copy topics, and a switch is rejected while a collection's rules change. The expiry workload assumes a single log
-    /// time, and the reverts workload upgrades only one cluster.
+    /// time, and the reverts and releases workloads upgrade only one cluster.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
         !matches!(
             self,
-            Workload::Kafka | Workload::Indexes | Workload::Expiry | Workload::KafkaRecovery | Workload::Reverts
+            Workload::Kafka
+                | Workload::Indexes
+                | Workload::Expiry
+                | Workload::KafkaRecovery
+                | Workload::Reverts
+                | Workload::Releases
         )
     }
 
@@ -92,7 +101,7 @@ impl Workload {
     fn has_own_plans(self) -> bool {
         matches!(
             self,
-            Workload::Migration | Workload::KafkaRecovery | Workload::Calls | Workload::Reverts
+            Workload::Migration | Workload::KafkaRecovery | Workload::Calls | Workload::Reverts | Workload::Releases
         )
     }
 
@@ -110,6 +119,7 @@ impl Workload {
             Workload::KafkaRecovery => "kafka-recovery",
             Workload::Calls => "calls",
             Workload::Reverts => "reverts",
+            Workload::Releases => "releases",
         }
     }
 
@@ -126,6 +136,7 @@ impl Workload {
             Workload::KafkaRecovery => Feature::Transactions,
             Workload::Calls => Feature::Calls,
             Workload::Reverts => Feature::Remainders,
+            Workload::Releases => Feature::RowChecks,
         }
     }
 
@@ -142,6 +153,7 @@ impl Workload {
             Workload::KafkaRecovery => kafka::run_through_recoveries(context).await,
             Workload::Calls => calls::run(context).await,
             Workload::Reverts => reverts::run(context).await,
+            Workload::Releases => releases::run(context).await,
         }
     }
 }
@@ -165,6 +177,9 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
     all.extend(workloads.contains(&Workload::Calls).then(calls::application));
     if workloads.contains(&Workload::Reverts) {
         all.extend(reverts::versions());
+    }
+    if workloads.contains(&Workload::Releases) {
+        all.extend(releases::versions());
     }
     all
 }
