@@ -4,6 +4,7 @@
 //! reply names the version that ran the command.
 
 mod checks;
+mod fields;
 
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
@@ -23,6 +24,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     context.complete();
     loop {
         checks::run(context, &client).await?;
+        fields::run(context, &client).await?;
         if context.should_stop() {
             return Ok(());
         }
@@ -32,6 +34,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 pub(super) fn versions() -> Vec<NativeApplication> {
     let mut all = Vec::new();
     all.extend(checks::versions());
+    all.extend(fields::versions());
     all
 }
 
