@@ -5,6 +5,7 @@
 
 mod checks;
 mod fields;
+mod hotfix;
 
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
@@ -25,6 +26,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     loop {
         checks::run(context, &client).await?;
         fields::run(context, &client).await?;
+        hotfix::run(context, &client).await?;
         if context.should_stop() {
             return Ok(());
         }
@@ -35,6 +37,7 @@ pub(super) fn versions() -> Vec<NativeApplication> {
     let mut all = Vec::new();
     all.extend(checks::versions());
     all.extend(fields::versions());
+    all.extend(hotfix::versions());
     all
 }
 
