@@ -20,7 +20,7 @@ use store::state::Backend;
 
 use crate::oracles::logged_errors;
 use crate::script::Script;
-use crate::workloads::{Workload, calls};
+use crate::workloads::{self, EndpointsFn};
 use crate::world::{
     Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, Rng, SimBucket, SimDisk, SimNetwork, World,
 };
@@ -138,8 +138,8 @@ pub struct Fleet {
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
-    /// Whether nodes may call the receiver of the calls workload.
-    has_endpoints: bool,
+    /// The endpoints that nodes may call, if a workload has a receiver.
+    endpoints: Option<EndpointsFn>,
     /// The destination of the first cluster's backup, if it has one.
     pub bucket: Option<SimBucket>,
     /// The bucket of tiered storage, if the script enables it. Both clusters use it.
@@ -174,14 +174,14 @@ impl Fleet {
             rng,
             sizes,
             serves_kafka: false,
-            has_endpoints: script.workloads.contains(&Workload::Calls),
+            endpoints: workloads::endpoints(&script.workloads),
             bucket: script.backup.then(|| {
                 let bucket = SimBucket::new(Rng::new(script.seed, "bucket"));
                 bucket.state().objects.insert(FOREIGN_OBJECT.to_owned(), Vec::new());
                 bucket
             }),
             tier: script.tiering.then(|| SimBucket::new(Rng::new(script.seed, "tier"))),
-            native: crate::workloads::native_applications(&script.workloads),
+            native: workloads::native_applications(&script.workloads),
         })
     }
 
@@ -211,7 +211,7 @@ impl Fleet {
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network, native) = (self.world.clone(), self.network.clone(), self.native.clone());
-        let (bucket, tier, has_endpoints) = (self.bucket.clone(), self.tier.clone(), self.has_endpoints);
+        let (bucket, tier, endpoints) = (self.bucket.clone(), self.tier.clone(), self.endpoints);
         let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
@@ -251,7 +251,7 @@ impl Fleet {
                 level_max,
                 backup,
                 tiering,
-                endpoints: has_endpoints.then(|| calls::endpoints(&incarnation.environment)),
+                endpoints: endpoints.map(|create| create(&incarnation.environment)),
             },
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),

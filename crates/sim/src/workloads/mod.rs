@@ -184,6 +184,19 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
     all
 }
 
+/// A function that returns the call endpoints of a node.
+pub type EndpointsFn = fn(&Environment) -> node::calls::Endpoints;
+
+/// Returns the endpoints of the first workload that makes calls. A script can have only one such workload.
+#[must_use]
+pub fn endpoints(workloads: &[Workload]) -> Option<EndpointsFn> {
+    workloads.iter().find_map(|workload| match workload {
+        Workload::Calls => Some(calls::endpoints as EndpointsFn),
+        Workload::Releases => Some(releases::endpoints as EndpointsFn),
+        _ => None,
+    })
+}
+
 /// Selects the workloads of a seed. They exclude those that have their own plans.
 #[must_use]
 pub fn draw(seed: u64, has_two_clusters: bool) -> Vec<Workload> {

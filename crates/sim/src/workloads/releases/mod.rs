@@ -5,6 +5,7 @@
 
 mod checks;
 mod fields;
+mod held;
 mod hotfix;
 
 use client::Client;
@@ -12,6 +13,7 @@ use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
 use host::NativeApplication;
 use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 
+pub use self::held::endpoints;
 use super::context::{Context, ensure};
 use crate::oracles::watch::Finding;
 use crate::world::Host;
@@ -23,6 +25,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     let client = context.connect()?;
     // Ends the set-up, so that the steps that run only once are also exposed to faults.
     context.complete();
+    held::run(context, &client).await?;
     loop {
         checks::run(context, &client).await?;
         fields::run(context, &client).await?;
@@ -38,6 +41,7 @@ pub(super) fn versions() -> Vec<NativeApplication> {
     all.extend(checks::versions());
     all.extend(fields::versions());
     all.extend(hotfix::versions());
+    all.extend(held::versions());
     all
 }
 
