@@ -130,8 +130,8 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => {
-            "see the rows with `seachange app show APP`, fix them or the conversion, and finalize a new version to \
-             repeat the conversion"
+            "see the rows with `seachange app show APP`, then repair them and run `seachange app convert APP --resume` \
+             (level 4), or finalize a version that can convert them"
         }
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",

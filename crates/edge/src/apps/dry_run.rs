@@ -9,7 +9,7 @@ use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
 use crate::http::error_sets::{READ, problems};
 use crate::service::Api;
-use crate::tables::{moves, overlapping_moves, timers, unmatched_fields};
+use crate::tables::{moves, overlapping_moves, remainders, timers, unmatched_fields};
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
 
@@ -49,6 +49,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
+    let rewritten = remainders::check_rewritten(&api, &plan.manifest.application, principal.caller.as_ref()).await?;
     let compiled = programs::check(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let preconditions = preview.checks.into_iter().map(|check| {
         let what = match check.code {
@@ -62,6 +63,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
         PlanCheck::new(check.name, show_verdict(check.verdict), what).with_pointer(pointer)
     });
     let checks = preconditions
+        .chain(rewritten)
         .chain(moved)
         .chain(unmatched)
         .chain(overlap)

@@ -10,7 +10,7 @@ pub(crate) mod manifest_depth;
 pub(crate) mod modules;
 pub(crate) mod programs;
 pub(crate) mod queries;
-mod redact;
+pub(crate) mod redact;
 pub(crate) mod rehearsal;
 pub(crate) mod removal;
 pub(crate) mod service;
@@ -20,7 +20,7 @@ pub(crate) mod transform_package;
 pub(crate) mod usage;
 
 use axum::Json;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use client::wire::{ApplicationInfo, ApplicationList, Code, RemovedAt, VersionSwitch};
 use machine::log::codec::Codec;
 use machine::{Application, ApplicationVersion, ArchivedVersion, Catalog, Consistency, ReadValue, Version};
@@ -30,6 +30,7 @@ pub(crate) use self::convert::{read_contract, read_manifest};
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, CatalogProblems, problems};
 use crate::http::extract::{UrlPath, parameter_bytes};
+use crate::principal::principal_of;
 use crate::service::Api;
 use crate::tables::{conversion, indexes, moves};
 
@@ -40,12 +41,14 @@ problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::U
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
     responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), CatalogProblems),
 )]
-pub(super) async fn list(api: Api) -> Result<Json<ApplicationList>, ApiError> {
+pub(super) async fn list(api: Api, headers: HeaderMap) -> Result<Json<ApplicationList>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
+    let caller = principal_of(&headers).caller;
     let apps = catalog
         .applications
         .iter()
-        .map(|(name, application)| info(&catalog, name, application));
+        .map(|(name, application)| info(&catalog, name, application))
+        .map(|app| redact::application_for(&catalog, app, caller.as_ref()));
     Ok(Json(ApplicationList {
         index: index.0,
         apps: apps.collect(),
@@ -67,12 +70,14 @@ pub(super) async fn show(
     api: Api,
     UrlPath(name): UrlPath<String>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Json<ApplicationInfo>, ApiError> {
     let (_, catalog) = api.fresh_catalog().await?;
     let Some(application) = catalog.applications.get(&name) else {
         return Err(machine::ReadError::UnknownApplication(name).into());
     };
-    let mut app = info(&catalog, &name, application);
+    let caller = principal_of(&headers).caller;
+    let mut app = redact::application_for(&catalog, info(&catalog, &name, application), caller.as_ref());
     // Do not use `UrlQuery`, which rejects unknown parameters. Released versions of this route ignore them.
     if let Some(version) = parameter_bytes(&uri, "version") {
         let version = std::str::from_utf8(&version).ok().and_then(|text| text.parse().ok());

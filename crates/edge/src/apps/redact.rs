@@ -2,7 +2,7 @@
 //! or data verification and in the cause of a revert. Any principal with any right can see changes, but not all of them
 //! may see that data.
 
-use client::wire::ChangeRecord;
+use client::wire::{ApplicationInfo, ChangeRecord};
 use machine::{
     Action, Blocker, BlockerKind, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId, Right, Subject,
     TimeMs,
@@ -42,18 +42,38 @@ fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
     blockers
 }
 
-/// Returns a change's blockers as of log time `now`. They name a table's unreadable rows only if the caller may read it.
+/// Returns a change's blockers as of log time `now`. They name a table's rows only if the caller may read it.
 pub(crate) fn blockers_for(catalog: &Catalog, id: ChangeId, now: TimeMs, to: Option<&Caller>) -> Vec<Blocker> {
     let mut found = machine::change::report(catalog, id, now).blockers;
-    for blocker in &mut found {
-        if let BlockerKind::Check { pending } = &mut blocker.kind
-            && !catalog.allows(to, &Action::within(Right::Read, &pending.application, &pending.table))
-        {
-            pending.samples.clear();
+    if let Some(upgrade) = catalog.upgrade(id) {
+        let may_read = |table: &str| catalog.allows(to, &Action::within(Right::Read, &upgrade.application, table));
+        for blocker in &mut found {
+            blocker.kind.redact_rows(may_read);
         }
     }
     let change = catalog.changes.get(&id);
     blockers(found, change.is_some_and(|change| may_see_data(catalog, change, to)))
+}
+
+/// Returns an application's record without the keys and samples of the tables that the caller may not read.
+pub(crate) fn application_for(catalog: &Catalog, mut app: ApplicationInfo, to: Option<&Caller>) -> ApplicationInfo {
+    let name = app.name.clone();
+    let is_hidden = |table: &str| !catalog.allows(to, &Action::within(Right::Read, &name, table));
+    for conversion in app.conversions.iter_mut().filter(|it| is_hidden(&it.table)) {
+        conversion.reached.clear();
+        conversion.samples.clear();
+    }
+    for index in app.indexes.iter_mut().filter(|it| is_hidden(&it.table)) {
+        index.samples.clear();
+    }
+    for one in app
+        .moves
+        .iter_mut()
+        .filter(|it| is_hidden(&it.from) || is_hidden(&it.to))
+    {
+        one.samples.clear();
+    }
+    app
 }
 
 /// Removes the quoted data from the record's other fields.

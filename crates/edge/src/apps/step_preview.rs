@@ -100,7 +100,7 @@ pub(crate) async fn finalize(
     }
     let mut preview = FinalizePreview::default();
     preview.warnings.extend(loss_warning(&catalog, id));
-    let mut tables = converted_tables(&catalog, upgrade).split_off(&position.table);
+    let mut tables = examined_tables(&catalog, upgrade).split_off(&position.table);
     let Some((table, name)) = tables.pop_first() else {
         return Ok(Json(preview));
     };
@@ -188,6 +188,14 @@ fn converted_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<Tab
         (is_moved || shapes.is_some_and(|(from, to)| from != to)).then_some((*id, name.as_str()))
     });
     tables.collect()
+}
+
+/// Returns the tables of the previous version from which a finalization can discard values.
+fn examined_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<TableId, &'a str> {
+    let mut tables = converted_tables(catalog, upgrade);
+    let before = upgrade.tables_before.iter().map(|(name, id)| (*id, name.as_str()));
+    tables.extend(before.filter(|(_, name)| catalog.narrowed_schemas(upgrade, name).is_some()));
+    tables
 }
 
 /// Describes what a switched upgrade can lose, if the cluster has not retained all of its remainders.

@@ -174,6 +174,7 @@ impl Watch {
         let shown = std::mem::take(&mut self.sent.applications);
         for (name, application) in &catalog.applications {
             let info = apps::info(catalog, name, application);
+            let info = apps::redact::application_for(catalog, info, self.caller.as_ref());
             if shown.get(name) != Some(&info) {
                 updates.push(Watched::Application {
                     application: Box::new(info.clone()),

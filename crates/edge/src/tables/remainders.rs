@@ -5,12 +5,12 @@ use axum::extract::Request;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use client::wire::{
-    Code, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary, RemainderValue,
-    RemaindersPurged,
+    Code, PlanCheck, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary,
+    RemainderValue, RemaindersPurged, Verdict,
 };
 use machine::limits::NAME_BYTES_MAX;
 use machine::remainders::{self, Page, PurgeRemainders, Purpose, Summary, Value};
-use machine::{Action, Body, Consistency, Index, Read, ReadValue, Right, TableId};
+use machine::{Action, Body, Caller, Consistency, Index, Read, ReadValue, Right, TableId};
 
 use crate::codes::{self, ApiError};
 use crate::http::cursor;
@@ -20,6 +20,11 @@ use crate::http::json::parse;
 use crate::limits::SCAN_ROWS_DEFAULT;
 use crate::principal::principal_of;
 use crate::service::{Api, Written};
+
+/// The number of records per store in which a dry run looks for rewritten rows.
+const SAMPLED_RECORDS_MAX: usize = 1000;
+/// The number of keys per store that a dry run shows.
+const SAMPLED_KEYS_MAX: usize = 5;
 
 problems!(SummaryProblems: READ);
 problems!(ValuesProblems: READ, &[Code::UnknownTable]);
@@ -141,6 +146,47 @@ pub(crate) fn purge_entry(application: String, body: &Bytes) -> Result<Body, Api
         reverted: request.reverted,
         displaced: request.displaced,
     }))
+}
+
+/// Reports the rows that have changed since a reverted version left values in them. Only a reader of the table gets keys.
+pub(crate) async fn check_rewritten(
+    api: &Api,
+    application: &str,
+    caller: Option<&Caller>,
+) -> Result<Vec<PlanCheck>, ApiError> {
+    let (catalog, mut checks) = (api.cluster.catalog(), Vec::new());
+    if catalog.stores(application).is_empty() || !catalog.serves_application(application) {
+        return Ok(checks);
+    }
+    let (_, Page { mut stores, .. }) = read(api, application, remainders::Request::Summary).await?;
+    stores.retain(|it| it.purpose == Purpose::Reverted && it.totals.rewritten > 0);
+    for summary in stores {
+        let mut what = format!(
+            "rows of table {} that have values of the reverted version {} and have changed since: {}",
+            summary.table,
+            summary.version.unwrap_or_default(),
+            summary.totals.rewritten
+        );
+        if catalog.allows(caller, &Action::within(Right::Read, application, &summary.table)) {
+            let (store, after, limit) = (summary.store, Bytes::new(), SAMPLED_RECORDS_MAX);
+            let (_, page) = read(api, application, remainders::Request::Values { store, after, limit }).await?;
+            what += &describe_rewritten_keys(page.values);
+        }
+        checks.push(PlanCheck::new("rewritten_rows", Verdict::Met, what));
+    }
+    Ok(checks)
+}
+
+fn describe_rewritten_keys(mut values: Vec<Value>) -> String {
+    values.retain(|value| value.is_rewritten);
+    values.dedup_by(|one, other| one.key == other.key);
+    let quote = |value: &Value| format!("{:?}", String::from_utf8_lossy(&value.key));
+    let keys: Vec<String> = values.iter().take(SAMPLED_KEYS_MAX).map(quote).collect();
+    if keys.is_empty() {
+        String::new()
+    } else {
+        format!(" (for example {})", keys.join(", "))
+    }
 }
 
 /// Performs a linearizable read. The caller must check the permissions for the result.

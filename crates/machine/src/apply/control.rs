@@ -70,7 +70,7 @@ impl Machine {
             Body::AssignVerification(assign) => verification::assign(self.catalog_mut(), index, time, assign),
             Body::Verified(said) => verification::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
-            Body::ControlConversion(control) => conversion::control(self.catalog_mut(), index, &control),
+            Body::ControlConversion(control) => conversion::control(self.catalog_mut(), index, time, &control),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,

@@ -52,8 +52,8 @@ pub enum Verdict {
 /// A step that the change would take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreviewStep {
-    /// The machine-readable name: `plan`, `prepare`, `move`, `index`, `verify`, `rehearse`, `switch`, `keep` or
-    /// `finalize`.
+    /// The machine-readable name: `plan`, `prepare`, `move`, `index`, `check`, `verify`, `rehearse`, `switch`, `keep`
+    /// or `finalize`.
     pub name: &'static str,
     /// A description of the step.
     pub what: String,
@@ -421,6 +421,8 @@ fn steps(
         steps.push(step("switch", what, "not possible: an installation cannot be reverted"));
         return steps;
     };
+    let check = super::row_schemas::describe_check(catalog, plan, safeguards);
+    steps.extend(check.clone().map(|what| step("check", what, abort)));
     if safeguards.verify_data {
         let on = describe_test_nodes(catalog);
         let what = format!("every stored row is converted to the new shape and back as a test, on {on}");
@@ -432,7 +434,7 @@ fn steps(
             steps.push(step("rehearse", what, abort));
             "as soon as those checks have passed"
         }
-        None if safeguards.verify_data => "as soon as those checks have passed",
+        None if safeguards.verify_data || check.is_some() => "as soon as those checks have passed",
         None => "as soon as all voters are ready",
     };
     let what = format!(

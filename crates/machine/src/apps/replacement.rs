@@ -122,6 +122,7 @@ pub(super) fn switch(
     moves::replace_version(catalog, name, to);
     stores::open_shapes(catalog, name);
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
+    rescan_reshaped(catalog, open, time);
     let from_index = index.next();
     let text = format!("version {to} replaces version {replaced} from entry {from_index} (change {id})");
     catalog.record_event(open, at, ChangeEventKind::Text { text });
@@ -130,6 +131,16 @@ pub(super) fn switch(
         from_index,
         finalized: false,
     })
+}
+
+/// Rescans the indexes of the tables that a change reshapes, because its replacement may convert rows differently.
+fn rescan_reshaped(catalog: &mut Catalog, open: ChangeId, time: TimeMs) {
+    let reshaped = catalog.upgrade(open).map(|it| stores::reshaped(catalog, it));
+    for index in catalog.indexes.values_mut().flat_map(|it| it.stored.values_mut()) {
+        if reshaped.iter().flatten().any(|table| table.id == index.rows_of) {
+            index.rescan(time);
+        }
+    }
 }
 
 /// Aborts the replacement that is being prepared for the change `open`, if there is one.

@@ -2,9 +2,9 @@
 
 use super::preconditions::active_manifest;
 use crate::manifest::TableSpec;
-use crate::tables::model::schema::{Compatibility, compare};
-use crate::tables::moves;
+use crate::tables::model::schema::{Compatibility, compare, find_rename};
 use crate::tables::remainders::fields;
+use crate::tables::{checks, moves};
 use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, Version, truncate_middle};
 
 /// The length to which a field's pointer is shortened in a message.
@@ -107,7 +107,7 @@ pub(super) fn warnings(catalog: &Catalog, plan: &PlanApplication, safeguards: &S
         let active = active_manifest(catalog, plan).filter(|it| has_shape(it, table))?;
         warning(&table.name, side(active), new, true).or_else(|| {
             let old = revert_reader(catalog, plan, safeguards, table)?;
-            warning(&table.name, new, side(old), false)
+            warning(&table.name, new, side(old), false).or_else(|| rename_warning(&table.name, side(old), new))
         })
     });
     warnings.collect()
@@ -134,5 +134,39 @@ fn warning(table: &str, (writer, written): Side<'_>, (reader, read): Side<'_>, i
     };
     Some(format!(
         "version {reader} may be unable to read rows that version {writer} writes to table {table} ({reason})"
+    ))
+}
+
+fn rename_warning(table: &str, (old, before): Side<'_>, (new, after): Side<'_>) -> Option<String> {
+    let (from, to) = find_rename(before?.parsed(), after?.parsed())?;
+    Some(format!(
+        "version {new} removes {} from table {table} and adds {} of the same type, which looks like a rename. A write \
+         that adds the new field displaces the old value, so version {old} does not read it after a revert. To restore \
+         such values, give the table a new shape",
+        describe_field(from),
+        describe_field(to)
+    ))
+}
+
+/// Describes the row check that precedes a plan's switch, if there is one.
+pub(super) fn describe_check(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+    let active = active_manifest(catalog, plan).filter(|_| catalog.has(Feature::RowChecks) && !safeguards.skip_scan)?;
+    let (name, moved) = (&active.application, moves::performed(catalog, plan, safeguards));
+    let checked = plan.manifest.tables.iter().filter(|table| {
+        let schema = safeguards
+            .contract
+            .as_ref()
+            .and_then(|it| it.row_schemas.get(&table.name));
+        if moved.iter().any(|one| one.to == table.name) {
+            return schema.is_some();
+        }
+        catalog.table_of(name, active.version, &table.name).is_some()
+            && checks::needs_check(catalog, name, active.version, table, schema)
+    });
+    let tables: Vec<&str> = checked.map(|table| table.name.as_str()).collect();
+    let tables = (!tables.is_empty()).then(|| tables.join(", "))?;
+    Some(format!(
+        "the rows of table {tables} are checked in small batches, and any that version {} cannot read block the switch",
+        plan.manifest.version
     ))
 }

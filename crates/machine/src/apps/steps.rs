@@ -10,8 +10,8 @@ use crate::tables::moves::{applied, partial};
 use crate::tables::remainders::stores;
 use crate::tables::{checks, indexes};
 use crate::{
-    AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
-    TimeMs, Trigger, Upgrade, Version, refused,
+    AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Feature, Index, RevertCause, Stage, Step,
+    TableId, TimeMs, Trigger, Upgrade, Version, refused,
 };
 
 /// Performs a step that the change's stage allows. Returns the history event, or the rejection.
@@ -39,8 +39,11 @@ fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
 
 /// Switches to the new version. Every node checks the blockers again at this entry.
 fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
-    let blockers = report(catalog, id, time).blockers;
-    if let Some(blocker) = blockers.first() {
+    let mut blockers = report(catalog, id, time).blockers;
+    if let Some(blocker) = blockers.first_mut() {
+        if catalog.has(Feature::RowChecks) {
+            blocker.kind.redact_rows(|_| false);
+        }
         let reason = format!("change {id} cannot switch: {}", blocker.kind);
         return Err(refused("change_blocked", reason));
     }

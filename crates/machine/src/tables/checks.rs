@@ -14,8 +14,8 @@ use crate::log::codec::Codec;
 use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, PendingCheck, RowCheck, RowChecks, Stage,
-    Stop, TableId, Upgrade, Version, limits,
+    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, PendingCheck, RowCheck, RowChecks, RowSchema,
+    Stage, Stop, TableId, Version, limits,
 };
 
 /// Returns whether the operator has disabled the row checks of a change.
@@ -49,11 +49,21 @@ pub(super) fn settle(catalog: &mut Catalog, name: &str, empty: TableId) {
     }
 }
 
+/// Begins the checks of a change that became ready before the level allowed them.
+pub(crate) fn begin_missing(catalog: &mut Catalog, name: &str) {
+    settle(catalog, name, super::indexes::NONE_EMPTY);
+    if catalog.row_checks.contains_key(name) {
+        catalog.indexes.entry(name.to_owned()).or_default();
+    }
+}
+
 fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks> {
     let upgrade = catalog.upgrade(change)?;
     let (name, from, to) = (&upgrade.application, upgrade.from?, upgrade.to);
     let declared = &catalog.applications.get(name)?.versions.get(&to)?.manifest.tables;
-    let checked = declared.iter().filter(|table| needs_check(catalog, upgrade, table));
+    let checked = declared
+        .iter()
+        .filter(|table| needs_check(catalog, name, from, table, catalog.row_schema(name, to, &table.name)));
     let checks = checked.filter_map(|table| {
         let rows_of = catalog.table_of(name, to, &table.name)?;
         Some(RowCheck {
@@ -77,11 +87,16 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     })
 }
 
-fn needs_check(catalog: &Catalog, upgrade: &Upgrade, table: &TableSpec) -> bool {
-    let name = &upgrade.application;
-    let schema_in = |version: Version| catalog.row_schema(name, version, &table.name);
+/// Returns whether an upgrade from version `from` checks a table, given its new declaration and schema.
+pub(crate) fn needs_check(
+    catalog: &Catalog,
+    name: &str,
+    from: Version,
+    table: &TableSpec,
+    schema: Option<&RowSchema>,
+) -> bool {
     if catalog.moved_to(name, &table.name).is_some() {
-        return schema_in(upgrade.to).is_some();
+        return schema.is_some();
     }
     let shape_in = |version: Version| {
         let version = catalog.applications.get(name)?.versions.get(&version)?;
@@ -89,13 +104,11 @@ fn needs_check(catalog: &Catalog, upgrade: &Upgrade, table: &TableSpec) -> bool 
     };
     // A replacement also takes over the conversions of the open change.
     let original = catalog.running_change(name).and_then(|(.., open)| open.from);
-    if upgrade.from.and_then(shape_in) != Some(table.shape)
-        || original.and_then(shape_in).is_some_and(|shape| shape != table.shape)
-    {
+    if shape_in(from) != Some(table.shape) || original.and_then(shape_in).is_some_and(|shape| shape != table.shape) {
         return true;
     }
-    schema_in(upgrade.to).is_some_and(|new| {
-        let old = upgrade.from.and_then(schema_in);
+    schema.is_some_and(|new| {
+        let old = catalog.row_schema(name, from, &table.name);
         old.is_none_or(|old| compare(old.parsed(), new.parsed()) != Compatibility::Compatible)
     })
 }

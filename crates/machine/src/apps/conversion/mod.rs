@@ -75,8 +75,10 @@ pub(crate) fn restart_after_revert(catalog: &mut Catalog, time: TimeMs, name: &s
     }
 }
 
-/// Pauses, resumes or throttles an application's background row processing, or rejects the request.
-pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConversion) -> Decision {
+/// Pauses, resumes or throttles an application's background row processing, or rejects the request. Resuming also
+/// restarts each finished conversion that has failed rows, because they may have been repaired.
+pub(crate) fn control(catalog: &mut Catalog, index: Index, time: TimeMs, request: &ControlConversion) -> Decision {
+    let restarts = request.paused == Some(false) && catalog.has(Feature::RowChecks);
     let moves = catalog.moves.get_mut(&request.application);
     let moving = moves.and_then(|moves| moves.running.as_mut());
     let (conversions, indexes) = (
@@ -101,6 +103,9 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConv
         return refused("no_conversion", reason);
     }
     for conversion in conversions.into_iter().flat_map(BTreeMap::values_mut) {
+        if restarts && conversion.done.is_some() && conversion.failed > 0 {
+            *conversion = Conversion::begin(conversion.to, time, Some(conversion));
+        }
         conversion.paused = request.paused.unwrap_or(conversion.paused);
         conversion.rate = request.rate.unwrap_or(conversion.rate);
     }

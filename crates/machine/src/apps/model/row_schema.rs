@@ -27,7 +27,7 @@ impl RowSchema {
 
 impl PartialEq for RowSchema {
     fn eq(&self, other: &RowSchema) -> bool {
-        self.text() == other.text()
+        Arc::ptr_eq(&self.0, &other.0) || self.text() == other.text()
     }
 }
 

@@ -115,6 +115,7 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
     }
     for name in catalog.applications.keys().cloned().collect::<Vec<_>>() {
         crate::tables::remainders::stores::open_shapes(catalog, &name);
+        crate::tables::checks::begin_missing(catalog, &name);
     }
     let what = ChangeEventKind::LevelRaised {
         level,

@@ -133,6 +133,23 @@ pub enum BlockerKind {
 }
 
 impl BlockerKind {
+    /// Removes the rows that an index, a move or a row check quotes, unless `may_read` is true for their tables.
+    pub fn redact_rows(&mut self, may_read: impl Fn(&str) -> bool) {
+        if let BlockerKind::Index { pending } = self
+            && !may_read(&pending.table)
+        {
+            pending.is_redacted |= pending.first.take().is_some();
+        } else if let BlockerKind::Moved { pending } = self
+            && !(may_read(&pending.from) && may_read(&pending.to))
+        {
+            pending.first = None;
+        } else if let BlockerKind::Check { pending } = self
+            && !may_read(&pending.table)
+        {
+            pending.samples.clear();
+        }
+    }
+
     /// Returns the stable code used in the public API.
     #[must_use]
     pub fn code(&self) -> &'static str {

@@ -78,6 +78,7 @@ fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
         duplicates: index.duplicates,
         failed: index.failed,
         first: index.samples.first().cloned(),
+        is_redacted: false,
     };
     (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { pending: ahead })
 }

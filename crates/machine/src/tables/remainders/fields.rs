@@ -81,6 +81,7 @@ fn mark(catalog: &mut Catalog, name: &str, table: &Table, version: Version, decl
         shape: table.spec.shape,
         schema: declared.clone(),
         superseded: Vec::new(),
+        is_closed: false,
     };
     stores::add(catalog, name, &table.spec.name, version, contents);
     stores::add_displaced_stores(catalog, name);
@@ -109,12 +110,51 @@ pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
     }
 }
 
+/// Closes the markers of the shape that a finalized upgrade has replaced, so that the conversion displaces their fields.
+fn close_replaced(catalog: &mut Catalog, upgrade: &Upgrade, table: &Table) {
+    let name = &upgrade.application;
+    let reshaped = stores::reshaped(catalog, upgrade)
+        .into_iter()
+        .find(|it| it.id == table.id);
+    let last = upgrade
+        .from
+        .and_then(|from| catalog.row_schema(name, from, &table.spec.name));
+    let Some((reshaped, last)) = reshaped.zip(last.cloned()) else {
+        return;
+    };
+    for store in stores::stores_mut(catalog, name) {
+        if let Contents::Fields {
+            rows_of,
+            shape,
+            superseded,
+            is_closed,
+            ..
+        } = &mut store.contents
+            && (*rows_of, *shape) == (table.id, reshaped.from)
+            && !*is_closed
+        {
+            superseded.push(last.clone());
+            *is_closed = true;
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns a table's old and new schema, if a switched upgrade drops fields without a new shape or a move.
+    #[must_use]
+    pub fn narrowed_schemas(&self, upgrade: &Upgrade, table: &str) -> Option<(RowSchema, RowSchema)> {
+        let table = tables(self, upgrade).into_iter().find(|it| it.spec.name == table)?;
+        table.old.zip(table.new).filter(|(old, new)| !covers(new, old))
+    }
+}
+
 /// Ends the protection of the fields that a finalized version has adopted or dropped.
 pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
     let name = &upgrade.application;
     for table in tables(catalog, upgrade) {
         mark_adopted(catalog, name, &table);
-        let is_of_table = |store: &Store| store.rows_of() == Some(table.id);
+        close_replaced(catalog, upgrade, &table);
+        let is_of_table = |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker();
         let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| covers(it, schema));
         stores::remove(catalog, name, &|store| match &store.contents {
             Contents::Fields { shape, schema, .. } => {

@@ -109,15 +109,20 @@ fn dropped(
         return Ok(Page::default());
     };
     let reshaped = stores::reshaped(catalog, upgrade).into_iter().find(|it| it.id == id);
-    if reshaped.is_none() && catalog.moving(name).is_none_or(|moving| !moving.is_source(id, false)) {
+    let narrowed = catalog.narrowed_schemas(upgrade, table);
+    if reshaped.is_none()
+        && narrowed.is_none()
+        && catalog.moving(name).is_none_or(|moving| !moving.is_source(id, false))
+    {
         return Ok(Page::default());
     }
     let batch = next_rows(state, id, after, limit as u64)?;
     let mut page = page_of(&batch);
     for (key, row) in batch.rows {
-        let items = match &reshaped {
-            Some(reshaped) => context.values_only_in(RowId::new(table, id, &key), &row, reshaped.from),
-            None => context.values_only_in_source(id, &key),
+        let items = match (&reshaped, &narrowed) {
+            (Some(reshaped), _) => context.values_only_in(RowId::new(table, id, &key), &row, reshaped.from),
+            (None, Some((old, new))) => context.dropped_fields(RowId::new(table, id, &key), &row, old, new),
+            (None, None) => context.values_only_in_source(id, &key),
         };
         if let Err(Misuse::Failed(_)) = items {
             page.unreadable.push(key);

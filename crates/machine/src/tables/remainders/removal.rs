@@ -8,7 +8,7 @@ use crate::{Catalog, Conversion, Decision, Index, Misuse, StateError, StateRead,
 /// Returns whether the store holds a shape whose table still has rows to convert, according to `is_finished`.
 fn is_converting(catalog: &Catalog, name: &str, store: &Store, is_finished: fn(&Conversion) -> bool) -> bool {
     let conversion = catalog.conversions.get(name).and_then(|it| it.get(&store.table));
-    store.shape().is_some() && !conversion.is_some_and(is_finished)
+    (store.shape().is_some() || store.is_closed_marker()) && !conversion.is_some_and(is_finished)
 }
 
 /// Returns whether the application has or had the table. Former tables count so that a purge can be repeated.
@@ -33,7 +33,8 @@ impl Machine {
         }
         let (mut empty, mut discarded, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for store in catalog.stores(name) {
-            if store.is_marker() || is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
+            let is_open_marker = store.is_marker() && !store.is_closed_marker();
+            if is_open_marker || is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
                 needed.push(store);
             } else if Totals::load(state, store.id)?.records == 0 {
                 empty.push(store);

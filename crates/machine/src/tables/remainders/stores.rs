@@ -66,15 +66,15 @@ pub(super) fn add_displaced_stores(catalog: &mut Catalog, name: &str) {
 }
 
 /// A table whose shape an upgrade changes in place.
-pub(super) struct Reshaped {
+pub(crate) struct Reshaped {
     pub(super) name: String,
-    pub(super) id: TableId,
+    pub(crate) id: TableId,
     pub(super) from: Shape,
     to: Shape,
 }
 
 /// Returns the tables that an upgrade has reshaped. Its new version must be active.
-pub(super) fn reshaped(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Reshaped> {
+pub(crate) fn reshaped(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Reshaped> {
     let application = catalog.applications.get(&upgrade.application);
     let reshaped = upgrade.tables_before.iter().filter_map(|(name, id)| {
         let shape_in = |version| Some(application?.versions.get(&version)?.manifest.table(name)?.shape);

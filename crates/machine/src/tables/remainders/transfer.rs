@@ -14,8 +14,8 @@ use crate::state::system::decode;
 use crate::tables::batch::next_rows;
 use crate::tables::model::remainders::rows::{Displaced, RECORD, Record, Remainder};
 use crate::{
-    Catalog, ClientStateRow, ClusterId, Conversion, Feature, Misuse, Shape, StateError, StateRead, Stop, TableId,
-    Takeover, Version, limits, variants,
+    Catalog, ClientStateRow, ClusterId, Conversion, Feature, Misuse, RowSchema, Shape, StateError, StateRead, Stop,
+    TableId, Takeover, Version, limits, variants,
 };
 
 /// The first byte of the keys of these rows in the client state. The application and the table follow, each terminated
@@ -44,11 +44,19 @@ enum Sent {
         key: Bytes,
         displaced: Displaced,
     },
+    /// A marker of the active shape. Its fields arrive with the rows.
+    Fields {
+        active: Shape,
+        version: Version,
+        schema: RowSchema,
+        superseded: Vec<RowSchema>,
+    },
 }
 variants!(Sent {
     1 Table { active, is_converting },
     2 Reverted { active, shape, version, key, remainder },
     3 Displaced { key, displaced },
+    4 Fields { active, version, schema, superseded },
 });
 
 /// Returns the application, table and value of a row of client state.
@@ -68,14 +76,15 @@ fn conversion<'c>(catalog: &'c Catalog, name: &str, table: &str) -> Option<&'c C
 }
 
 impl Catalog {
-    /// Returns the stores of a table whose records are sent to a cluster that takes over.
+    /// Returns the stores of a table that are sent to a cluster that takes over.
     pub fn sent_stores<'c>(&'c self, name: &'c str, table: &'c str) -> impl Iterator<Item = &'c Store> {
         self.stores(name).iter().filter(move |store| {
             active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
-                && matches!(
-                    self.purpose_of(name, store),
-                    Some(Purpose::Reverted | Purpose::Displaced)
-                )
+                && (store.is_marker()
+                    || matches!(
+                        self.purpose_of(name, store),
+                        Some(Purpose::Reverted | Purpose::Displaced)
+                    ))
         })
     }
 
@@ -83,7 +92,9 @@ impl Catalog {
     #[must_use]
     pub fn has_unconverted_remainders(&self, name: &str, table: &str) -> bool {
         conversion(self, name, table).is_some_and(|it| it.done.is_none())
-            && self.sent_stores(name, table).any(|store| store.shape().is_some())
+            && self
+                .sent_stores(name, table)
+                .any(|store| store.shape().is_some() || store.is_closed_marker())
     }
 
     /// Returns a table's active shape, if a takeover from `source` adopts its displaced values. The values of reverted
@@ -139,6 +150,12 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
             let mut stores: Vec<_> = catalog.sent_stores(name, table).map(|it| (prefix(it), it)).collect();
             stores.sort_by(|one, other| one.0.cmp(&other.0));
             for (prefix, store) in stores {
+                if let Some(marker) = sent_marker(store, active)
+                    && prefix.as_slice() > after
+                    && !add(prefix.clone(), marker.to_bytes())
+                {
+                    return Ok(true);
+                }
                 let start = match after.strip_prefix(prefix.as_slice()) {
                     Some(key) => key.max(&[RECORD]),
                     None if after > prefix.as_slice() => continue,
@@ -152,6 +169,25 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
         }
     }
     Ok(false)
+}
+
+fn sent_marker(store: &Store, active: Shape) -> Option<Sent> {
+    let Contents::Fields {
+        shape,
+        schema,
+        superseded,
+        is_closed: false,
+        ..
+    } = &store.contents
+    else {
+        return None;
+    };
+    (*shape == active).then(|| Sent::Fields {
+        active,
+        version: store.version,
+        schema: schema.clone(),
+        superseded: superseded.clone(),
+    })
 }
 
 fn export_store(
@@ -268,7 +304,23 @@ impl Machine {
                 let store = self.open_store(name, table, Version::default(), Contents::Displaced { rows_of });
                 self.store_record(name, &store, &displaced.key(&key), &displaced, world)
             }
-            Sent::Table { .. } | Sent::Reverted { .. } | Sent::Displaced { .. } => Ok(()),
+            Sent::Fields {
+                active,
+                version,
+                schema,
+                superseded,
+            } if active == own => {
+                let marker = Contents::Fields {
+                    rows_of,
+                    shape: own,
+                    schema,
+                    superseded,
+                    is_closed: false,
+                };
+                self.open_store(name, table, version, marker);
+                Ok(())
+            }
+            Sent::Table { .. } | Sent::Fields { .. } | Sent::Reverted { .. } | Sent::Displaced { .. } => Ok(()),
         }
     }
 

@@ -22,7 +22,7 @@ pub struct ConvertArguments {
     /// Pause the conversion until --resume
     #[arg(long, conflicts_with = "resume")]
     pub pause: bool,
-    /// Resume a paused conversion
+    /// Resume a paused conversion, or repeat a finished one that has failed rows (requires level 4)
     #[arg(long)]
     pub resume: bool,
     /// Process at most this many rows per second

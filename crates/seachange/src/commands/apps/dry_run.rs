@@ -63,6 +63,9 @@ pub async fn require(
         for check in report.checks.iter().filter(|check| check.verdict == Verdict::Warning) {
             output::progress(format!("warning: {}", output::one_line(&check.what)));
         }
+        for check in report.checks.iter().filter(|check| check.name == "rewritten_rows") {
+            output::progress(format!("note: {}", output::one_line(&check.what)));
+        }
         return Ok(());
     }
     let what = format!("nothing was planned: {}", reasons.join("\n  and: "));

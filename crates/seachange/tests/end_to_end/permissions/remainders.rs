@@ -92,3 +92,23 @@ async fn only_readers_see_remainders_until_purged() {
     line.ok(&["app", "remainders", "resources", "--purge", "all", "--permanent"]);
     assert_eq!(line.ok(&["app", "remainders", "resources", "--json"]), "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn next_upgrade_lists_rewritten_rows() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    let change = upgrade_and_write(&line);
+    line.ok(&["change", "revert", &change]);
+    line.ok(&["send", "resources", "set", r#"{"id":"web","name":"size","value":"3"}"#]);
+    let next = package("resources-1", "resources.wasm", |manifest| {
+        manifest.replace("version = 1\n", "version = 3\n")
+    });
+    let report = line.ok(&[
+        "app",
+        "upgrade",
+        "resources",
+        &next.path().display().to_string(),
+        "--dry-run",
+    ]);
+    assert_mentions(&report, &[r#"1 (for example "web")"#]);
+}

@@ -210,3 +210,79 @@ fn inserts_cannot_outrun_scans() {
         );
     }
 }
+
+fn with_unique_index(mut layout: Layout) -> Layout {
+    layout.contract.indexes.push(TableIndex {
+        name: "n".into(),
+        table: "items".into(),
+        fields: vec!["/n".into()],
+        unique: true,
+    });
+    layout
+}
+
+#[test]
+fn raising_the_level_starts_checks() {
+    let mut shop = shop_at(Level(3));
+    shop.put("items", "a", json!({"bad": 2}));
+    shop.plan(&reshaped());
+    super::layouts::raise(&mut shop);
+    assert_eq!(failures(&mut shop), (1, "a".into()));
+}
+
+#[test]
+fn only_readers_see_blocking_keys() {
+    let one = table_move("items", "things", programs("key", ""), programs("key", ""));
+    let moved = Layout::new(&[table("things", 1, &[])], &[one]);
+    for layout in [reshaped(), with_unique_index(reshaped()), moved] {
+        let mut shop = shop_at(LEVEL_MAX);
+        shop.put("items", "secret", json!({"bad": 2}));
+        shop.plan(&layout);
+        let mut blocker = shop.blockers().remove(0);
+        for may_read in [true, false] {
+            blocker.redact_rows(|_| may_read);
+            assert_eq!(blocker.to_string().contains("secret"), may_read, "{blocker}");
+        }
+        let catalog = shop.run.machine.catalog_mut();
+        let refusal = crate::apps::perform_step(catalog, Index(0), TimeMs(0), shop.change, Step::Switch);
+        assert_rejected(&refusal.unwrap_err(), "change_blocked", &blocker.to_string());
+    }
+}
+
+#[test]
+fn replacement_rescans_indexes() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.code.migrate = Rc::new(|version, _, _| Some(json!({"n": version})));
+    shop.put("items", "a", json!({}));
+    let layout = with_unique_index(reshaped());
+    shop.upgrade(&layout);
+    shop.upgrade(&layout.replacing());
+    shop.settle();
+    shop.put("items", "b", json!({"n": 2}));
+    assert!(!matches!(
+        shop.send(json!([["items", "c", {"n": 3}]])),
+        Outcome::Applied(_)
+    ));
+}
+
+#[test]
+fn resume_restarts_failed_conversion() {
+    for (level, failed) in [(Level(3), 1), (LEVEL_MAX, 0)] {
+        let mut shop = shop_at(Level(3));
+        shop.put("items", "a", json!({"bad": 2}));
+        shop.deploy(&reshaped());
+        shop.settle();
+        if level == LEVEL_MAX {
+            super::layouts::raise(&mut shop);
+        }
+        shop.put("items", "a", json!({"n": 1}));
+        shop.apply(Body::ControlConversion(ControlConversion {
+            application: "notes".into(),
+            paused: Some(false),
+            rate: None,
+        }));
+        shop.settle();
+        let conversion = &shop.catalog().conversions["notes"]["items"];
+        assert_eq!((conversion.failed, conversion.done.is_some()), (failed, true));
+    }
+}

@@ -38,7 +38,7 @@ fn chained(name: &str, shape: u16, chain: &[u16]) -> Layout {
     layout
 }
 
-fn raise(shop: &mut Shop) {
+pub(super) fn raise(shop: &mut Shop) {
     if shop.catalog().cluster.level < LEVEL_MAX {
         shop.run.control(Body::RegisterNode(RegisterNode {
             level_max: LEVEL_MAX,

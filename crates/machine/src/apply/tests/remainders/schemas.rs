@@ -30,6 +30,20 @@ fn deployed(layout: &Layout) -> Shop {
     shop
 }
 
+fn preview(shop: &Shop, new: &Layout) -> crate::change::Preview {
+    let mut plan = PlanApplication {
+        manifest: Run::manifest(3, 1, &[]),
+        code: Code::Native,
+        finalize: false,
+    };
+    plan.manifest.tables.clone_from(&new.tables);
+    let safeguards = Safeguards {
+        contract: Some(Box::new(new.contract.clone())),
+        ..Safeguards::default()
+    };
+    crate::change::preview(shop.catalog(), &plan, &safeguards)
+}
+
 fn rewrite(shop: &mut Shop, document: Value) -> Value {
     shop.put("t", "k", document);
     shop.rows("t")["k"].take()
@@ -72,23 +86,14 @@ fn uncertain_comparisons_warn() {
     for (old, new, expected) in [
         (&none, &none, 0),
         (&fields("a"), &fields("ab"), 0),
+        (&fields("ab"), &fields("ac"), 1),
         (&none, &fields("a"), 1),
         (&fields("a"), &none, 1),
         (&pattern("x"), &pattern("y"), 1),
         (&statuses(1, &[1, 2]), &statuses(1, &[1]), 1),
     ] {
         let mut shop = deployed(old);
-        let mut plan = PlanApplication {
-            manifest: Run::manifest(3, 1, &[]),
-            code: Code::Native,
-            finalize: false,
-        };
-        plan.manifest.tables.clone_from(&new.tables);
-        let safeguards = Safeguards {
-            contract: Some(Box::new(new.contract.clone())),
-            ..Safeguards::default()
-        };
-        let checks = crate::change::preview(shop.catalog(), &plan, &safeguards).checks;
+        let checks = preview(&shop, new).checks;
         assert_eq!(checks.iter().filter(|it| it.name == "row_schemas").count(), expected);
         shop.plan(new);
     }
@@ -207,4 +212,65 @@ fn changed_array_is_displaced() {
     assert_eq!(rewrite(&mut shop, json!({"list": [{"a": 1}]})), row);
     shop.put("t", "k", json!({"list": [{"a": 2}]}));
     assert_eq!(shop.retained(Purpose::Displaced), [r#"k/list=[{"a":1,"b":1}]"#]);
+}
+
+#[test]
+fn reverted_fields_outlive_their_layout() {
+    let one = table_move("t", "u", programs("", ""), programs("", ""));
+    for mut layout in [
+        declaring(2, json!({"a": {}})),
+        Layout::new(&[table("u", 1, &[])], &[one]),
+    ] {
+        for (finalize, is_written) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut shop = reverted();
+            layout.finalize = finalize;
+            shop.upgrade(&layout);
+            if is_written {
+                shop.put(&layout.tables[0].name, "k", json!({"a": 2}));
+            }
+            if !finalize {
+                shop.step(Step::Finalize);
+            }
+            shop.settle();
+            assert_eq!(shop.retained(Purpose::Displaced), ["k/c=1"]);
+            assert!(!shop.catalog().stores("notes").iter().any(|it| it.is_marker()));
+        }
+    }
+}
+
+#[test]
+fn finalize_report_lists_dropped_fields() {
+    let mut shop = reverted();
+    shop.upgrade(&fields("a"));
+    assert_eq!(shop.dropped("t"), ["k/b=1"]);
+}
+
+#[test]
+fn renamed_field_is_displaced() {
+    let (text, number) = (json!({"type": ["string", "null"]}), json!({"type": "number"}));
+    let mut shop = deployed(&declaring(1, json!({"a/": object(json!({"old": text, "n": number}))})));
+    shop.put("t", "k", json!({"a/": {"old": "x", "n": 1}}));
+    shop.upgrade(&declaring(1, json!({"a/": object(json!({"new": text}))})));
+    assert_eq!(
+        rewrite(&mut shop, json!({"a/": {"new": "x"}})),
+        json!({"a/": {"new": "x", "n": 1}})
+    );
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"k/a~1/old="x""#]);
+    shop.revert();
+    assert_eq!(
+        rewrite(&mut shop, json!({"a/": {"old": null}})),
+        json!({"a/": {"old": null}})
+    );
+}
+
+#[test]
+fn preview_lists_the_row_check() {
+    for (new, is_checked) in [
+        (statuses(1, &[1, 2]), false),
+        (statuses(1, &[1]), true),
+        (statuses(2, &[1, 2]), true),
+    ] {
+        let steps = preview(&deployed(&statuses(1, &[1, 2])), &new).steps;
+        assert_eq!(steps.iter().any(|it| it.name == "check"), is_checked);
+    }
 }

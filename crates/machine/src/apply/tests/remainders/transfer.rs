@@ -222,3 +222,25 @@ fn level_3_exchanges_no_remainders() {
     assert!(unrequested.all(|row| row.key[0] < CLIENT_STATE_PREFIX));
     assert_eq!(old.take_over(&mut source, &[]), Err("takeover_invalid"));
 }
+
+#[test]
+fn target_preserves_undeclared_fields() {
+    let declaring = |properties: Value| {
+        let mut layout = Layout::new(&[table("orders", 1, &[])], &[]);
+        let schema = json!({"type": "object", "properties": properties}).to_string();
+        layout.contract.row_schemas = [("orders".into(), RowSchema::new(schema))].into();
+        layout
+    };
+    let (mut source, mut target) = (cluster(7, LEVEL_MAX), cluster(9, LEVEL_MAX));
+    // The target's active version gets the number of the source's reverted one.
+    target.version += 1;
+    for shop in [&mut source, &mut target] {
+        shop.deploy(&declaring(json!({"a": {}})));
+        shop.put("orders", "k", json!({"a": 1, "b": 1}));
+    }
+    source.upgrade(&declaring(json!({"a": {}, "b": {}})));
+    source.revert();
+    target.cut_over(&mut source);
+    target.put("orders", "k", json!({"a": 2}));
+    assert_eq!(target.rows("orders")["k"], json!({"a": 2, "b": 1}));
+}

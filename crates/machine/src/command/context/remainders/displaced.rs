@@ -75,6 +75,6 @@ impl<'a> CommandContext<'a> {
         for (store, items) in self.reverted_values(from)? {
             self.displace(to, &store.table, store.version, &items)?;
         }
-        Ok(())
+        self.copy_protected_fields(from, to)
     }
 }

@@ -1,17 +1,45 @@
 //! The effect of row schemas on writes and on restored values.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::{RowId, attempt};
 use crate::command::context::CommandContext;
 use crate::tables::model::remainders::patch::{self, Item};
 use crate::tables::model::remainders::{Contents, Store};
-use crate::tables::model::schema::preserve;
-use crate::{ApplicationVersion, Context, Misuse, RowSchema, Shape};
+use crate::tables::model::schema::{preserve, undeclared_fields};
+use crate::{ApplicationVersion, Context, Misuse, Row, RowSchema, Shape, TableId};
 
 /// The number of violations that are resolved separately, before all of a row's restored values are displaced.
 /// Changing this requires a new level.
 const VIOLATIONS_MAX: usize = 8;
+
+/// A store with [`Contents::Fields`].
+struct Marker<'a> {
+    store: &'a Store,
+    schema: &'a RowSchema,
+    superseded: &'a [RowSchema],
+}
+
+/// Returns the fields that `schema` does not declare, or the whole document if it is too complex to examine.
+fn undeclared(schema: &RowSchema, document: &[u8]) -> Vec<Item> {
+    undeclared_fields(schema.parsed(), document).unwrap_or_else(|| patch::difference(Some(document), None))
+}
+
+/// Retains the items that equal, contain or are part of any of `others`.
+fn retain_overlapping(items: &mut Vec<Item>, others: &[Item]) {
+    let others: BTreeSet<String> = others.iter().map(|it| format!("{}/", it.pointer)).collect();
+    items.retain(|item| {
+        let path = format!("{}/", item.pointer);
+        let mut parents = path.match_indices('/').filter_map(|(end, _)| path.get(..=end));
+        parents.any(|it| others.contains(it))
+            || others
+                .range(path.clone()..)
+                .next()
+                .is_some_and(|it| it.starts_with(&path))
+    });
+}
 
 impl<'a> CommandContext<'a> {
     /// Returns a version's schema for a table, if the version uses `shape`.
@@ -47,42 +75,129 @@ impl<'a> CommandContext<'a> {
         self.preserve_fields(at, shape, written)
     }
 
-    /// Returns another version's newest marker, which has the fewest superseded schemas, and those schemas.
-    fn marker(&self, at: RowId<'_>, written: Shape) -> Option<(&'a Store, &'a [RowSchema])> {
-        self.stores().iter().rev().find_map(|store| {
+    /// Returns the markers of a table's rows in one shape. The newest comes first, and has the fewest superseded schemas.
+    fn markers(&self, table: TableId, row_shape: Shape) -> impl Iterator<Item = Marker<'a>> + use<'a> {
+        self.stores().iter().rev().filter_map(move |store| {
             let Contents::Fields {
                 rows_of,
                 shape,
+                schema,
                 superseded,
                 ..
             } = &store.contents
             else {
                 return None;
             };
-            let applies =
-                (*rows_of, *shape) == (at.id, written) && store.version != self.tables.version.manifest.version;
-            applies.then_some((store, superseded.as_slice()))
+            ((*rows_of, *shape) == (table, row_shape)).then_some(Marker {
+                store,
+                schema,
+                superseded,
+            })
         })
+    }
+
+    /// Displaces the protected fields of a stored row that `after` replaces in another shape, where no marker protects
+    /// them.
+    pub(super) fn displace_reshaped_fields(&mut self, at: RowId<'_>, after: &Row) -> Result<(), Misuse> {
+        let is_other = |store: &Store| matches!(store.contents, Contents::Fields { rows_of, shape, .. } if rows_of == at.id && shape != after.shape);
+        if self.stores().iter().any(is_other)
+            && let Some(stored) = self.row(at.id, at.key)?.filter(|it| it.shape != after.shape)
+        {
+            let schema = self.schema_of(self.tables.version, at.table, after.shape);
+            self.displace_protected((at, &stored), (at, after), schema)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the protected fields of a move's source row to the displaced values of its target row.
+    pub(super) fn copy_protected_fields(&mut self, from: RowId<'_>, to: RowId<'_>) -> Result<(), Misuse> {
+        if self
+            .stores()
+            .iter()
+            .any(|it| it.is_marker() && it.rows_of() == Some(from.id))
+            && let Some(moving) = self.tables.moving()
+            && let Some((source, target)) = self.row(from.id, from.key)?.zip(self.row(to.id, to.key)?)
+        {
+            let schema = self
+                .tables
+                .catalog
+                .row_schema(self.application(), moving.to, to.table)
+                .cloned();
+            self.displace_protected((from, &source), (to, &target), schema.as_ref())?;
+        }
+        Ok(())
+    }
+
+    /// Displaces the protected fields of `row`, except those that `successor` contains and its schema `new` declares.
+    fn displace_protected(
+        &mut self,
+        (from, row): (RowId<'_>, &Row),
+        (to, successor): (RowId<'_>, &Row),
+        new: Option<&RowSchema>,
+    ) -> Result<(), Misuse> {
+        let Some(marker) = self.markers(from.id, row.shape).next() else {
+            return Ok(());
+        };
+        let last = if marker.store.is_closed_marker() {
+            marker.superseded.last()
+        } else {
+            self.schema_of(self.tables.before.unwrap_or(self.tables.version), from.table, row.shape)
+        };
+        let mut items = last.map(|it| undeclared(it, &row.document)).unwrap_or_default();
+        if items.is_empty() {
+            return Ok(());
+        }
+        for schema in marker.superseded {
+            retain_overlapping(&mut items, &undeclared(schema, &row.document));
+        }
+        if let Some(new) = new {
+            let mut lost = patch::difference(Some(&row.document), Some(&successor.document));
+            lost.extend(undeclared(new, &successor.document));
+            retain_overlapping(&mut items, &lost);
+        }
+        self.displace(to, from.table, marker.store.version, &items)
+    }
+
+    /// Returns a stored row's fields that `old` declares and `new` does not.
+    pub(crate) fn dropped_fields(
+        &mut self,
+        at: RowId<'_>,
+        row: &Row,
+        old: &RowSchema,
+        new: &RowSchema,
+    ) -> Result<Vec<Item>, Misuse> {
+        let (_, shape) = self.tables.find(at.table)?;
+        let document = self.in_shape(at, row, shape)?;
+        let foreign = undeclared_fields(old.parsed(), &document).into_iter().flatten();
+        let foreign: BTreeSet<String> = foreign.map(|item| item.pointer).collect();
+        let mut items = undeclared(new, &document);
+        items.retain(|item| !foreign.contains(&item.pointer));
+        Ok(items)
     }
 
     #[inline(never)]
     fn preserve_fields(&mut self, at: RowId<'_>, shape: Shape, written: &[u8]) -> Result<Option<Bytes>, Misuse> {
-        let Some((marker, superseded)) = self.marker(at, shape) else {
-            return Ok(None);
-        };
         let Some(writer) = self.schema_of(self.tables.version, at.table, shape) else {
             return Ok(None);
         };
+        // The version of a transferred marker is that of another cluster, so the number alone proves nothing.
+        let is_own = |it: &Marker<'_>| it.store.version == self.tables.version.manifest.version && it.schema == writer;
+        let markers: Vec<_> = self.markers(at.id, shape).filter(|it| !is_own(it)).collect();
+        let Some(marker) = markers.first() else {
+            return Ok(None);
+        };
+        let others: Vec<_> = markers.iter().map(|it| it.schema.parsed()).collect();
         let mut document = match self.row(at.id, at.key)? {
             Some(row) if !self.is_expired(at.id, at.key)? => attempt(self.in_shape(at, &row, shape))?,
             Some(_) | None => None,
         };
         // Each pass keeps only the additional fields that its schema does not declare.
-        for schema in std::iter::once(writer).chain(superseded) {
-            let Some((merged, displaced)) = document.and_then(|it| preserve(schema.parsed(), &it, written)) else {
+        for schema in std::iter::once(writer).chain(marker.superseded) {
+            let Some((merged, displaced)) = document.and_then(|it| preserve(schema.parsed(), &others, &it, written))
+            else {
                 return Ok(None);
             };
-            self.displace(at, at.table, marker.version, &displaced)?;
+            self.displace(at, at.table, marker.store.version, &displaced)?;
             document = Some(merged);
         }
         Ok(document)

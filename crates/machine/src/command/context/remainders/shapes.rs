@@ -152,6 +152,7 @@ impl<'a> CommandContext<'a> {
     /// Updates a row's remainders so that they refer to `after`, which is about to replace the stored row. `converted`
     /// is `after` in another shape, if the caller has already computed that.
     pub(crate) fn rebase(&mut self, at: RowId<'_>, after: &Row, converted: Option<&Row>) -> Result<(), Misuse> {
+        self.displace_reshaped_fields(at, after)?;
         let slots = self.slots(at)?;
         if slots.is_empty() {
             return Ok(());

@@ -264,6 +264,8 @@ pub struct PendingIndex {
     pub failed: u64,
     /// An example of a duplicate or failed row.
     pub first: Option<RowViolation>,
+    /// Whether the example was removed because the reader may not see it.
+    pub is_redacted: bool,
 }
 
 impl PendingIndex {
@@ -309,6 +311,7 @@ impl fmt::Display for PendingIndex {
                 " ({}): update or delete those rows, or abort the change",
                 first.message()
             ),
+            None if self.is_redacted => formatter.write_str(": update or delete those rows, or abort the change"),
             None => formatter.write_str(": abort the change, and plan it again to identify the rows"),
         }
     }

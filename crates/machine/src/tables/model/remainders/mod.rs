@@ -58,13 +58,16 @@ pub enum Contents {
         schema: RowSchema,
         /// The schemas from which later, finalized versions have dropped fields.
         superseded: Vec<RowSchema>,
+        /// Whether another shape has been finalized. The marker then remains until every row is converted, and
+        /// `superseded` includes the last schema of `shape`.
+        is_closed: bool,
     },
 }
 variants!(Contents {
     1 Shape { rows_of, shape, successor },
     2 Moved { moves, target, restored },
     3 Displaced { rows_of },
-    4 Fields { rows_of, shape, schema, superseded },
+    4 Fields { rows_of, shape, schema, superseded, is_closed },
 });
 
 impl Store {
@@ -112,6 +115,10 @@ impl Store {
 
     pub(crate) fn is_marker(&self) -> bool {
         matches!(self.contents, Contents::Fields { .. })
+    }
+
+    pub(crate) fn is_closed_marker(&self) -> bool {
+        matches!(self.contents, Contents::Fields { is_closed: true, .. })
     }
 
     pub(crate) fn is_displaced(&self) -> bool {

@@ -6,6 +6,7 @@
 mod comparison;
 mod numbers;
 mod parser;
+mod renames;
 #[cfg(test)]
 mod tests;
 mod undeclared;
@@ -17,7 +18,8 @@ use bytes::Bytes;
 
 pub(crate) use self::comparison::{Compatibility, compare, compare_payloads};
 use self::numbers::Range;
-pub(crate) use self::undeclared::{declares_more, preserve};
+pub(crate) use self::renames::find_rename;
+pub(crate) use self::undeclared::{declares_more, preserve, undeclared_fields};
 
 /// The steps that one operation on a document may use.
 const DOCUMENT_STEPS_MAX: usize = 1 << 22;

@@ -179,6 +179,7 @@ fn exponential_and_cyclic_schemas_terminate() {
 fn write(schema: &Value, stored: &Value, written: &Value) -> Option<(Value, Vec<String>)> {
     let (document, displaced) = preserve(
         &parse(schema),
+        &[],
         stored.to_string().as_bytes(),
         written.to_string().as_bytes(),
     )?;
@@ -298,8 +299,8 @@ proptest! {
         let (damaged, intact) = (Schema::parse(&text), parse(&schema));
         for (one, other) in [(&damaged, &intact), (&intact, &damaged)] {
             let _ = (compare(one, other), declares_more(one, other), one.violation(&document));
-            preserve(one, &document, documents[0].to_string().as_bytes());
-            prop_assert_eq!(preserve(one, &document, &document), None);
+            preserve(one, &[], &document, documents[0].to_string().as_bytes());
+            prop_assert_eq!(preserve(one, &[], &document, &document), None);
         }
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::renames::renames;
 use super::{ANY, Alternative, Budget, DOCUMENT_STEPS_MAX, Kind, NodeId, SCHEMA_STEPS_MAX, Schema, pointer_to};
 use crate::tables::model::remainders::equality::{DEPTH_MAX, Members, elements, is_equal, members};
 use crate::tables::model::remainders::patch::{self, Item};
@@ -75,8 +76,15 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
 ///
 /// A field is displaced if `writer` would reject it, or if the document would be too large. A changed array is displaced
 /// if it loses undeclared fields. A value that is too complex to examine is also displaced, so that nothing is lost.
-pub(crate) fn preserve(writer: &Schema, stored: &[u8], written: &[u8]) -> Option<(Bytes, Vec<Item>)> {
+/// So is a field of one of the schemas `others` that the write appears to rename.
+pub(crate) fn preserve(
+    writer: &Schema,
+    others: &[&Schema],
+    stored: &[u8],
+    written: &[u8],
+) -> Option<(Bytes, Vec<Item>)> {
     let mut walk = Walk::new(writer, DOCUMENT_STEPS_MAX);
+    walk.others = others;
     let merged = walk.merge(
         &Nodes::from([writer.root?]),
         "",
@@ -104,6 +112,13 @@ pub(crate) fn preserve(writer: &Schema, stored: &[u8], written: &[u8]) -> Option
     Some((document, displaced))
 }
 
+/// Returns the fields of a document that `schema` does not declare, or `None` if a limit is exceeded.
+pub(crate) fn undeclared_fields(schema: &Schema, document: &[u8]) -> Option<Vec<Item>> {
+    let mut walk = Walk::new(schema, DOCUMENT_STEPS_MAX);
+    walk.collect(&Nodes::from([schema.root?]), "", document.trim_ascii(), 0)?;
+    Some(walk.kept)
+}
+
 fn item(pointer: &str, value: &[u8]) -> Item {
     Item {
         pointer: pointer.to_owned(),
@@ -117,6 +132,7 @@ type Counts<'d> = BTreeMap<(Cow<'d, str>, &'d [u8]), usize>;
 /// A traversal of a schema. The methods return `None` if a limit is exceeded.
 struct Walk<'s> {
     schema: &'s Schema,
+    others: &'s [&'s Schema],
     budget: Budget,
     kept: Vec<Item>,
     displaced: Vec<Item>,
@@ -126,6 +142,7 @@ impl<'s> Walk<'s> {
     fn new(schema: &'s Schema, steps: usize) -> Walk<'s> {
         Walk {
             schema,
+            others: &[],
             budget: Budget(steps),
             kept: Vec::new(),
             displaced: Vec::new(),
@@ -183,6 +200,7 @@ impl<'s> Walk<'s> {
                 self.displaced.push(item(pointer, stored));
             }
         } else if let Some((stored, written)) = members(stored).zip(members(written)) {
+            let renamed = self.renamed(&containers, pointer, &stored, &written)?;
             let mut is_open = None;
             for (name, value) in &stored {
                 let new = written.get(name);
@@ -195,11 +213,64 @@ impl<'s> Walk<'s> {
                 match new {
                     Some(new) => self.merge(&declared, &pointer, value, new, depth + 1)?,
                     None if !declared.is_empty() => {}
+                    None if renamed.contains(&**name) => self.displaced.push(item(&pointer, value)),
                     None if *is_open.get_or_insert_with(|| self.is_open(&containers, &written, depth)) => {
                         self.kept.push(item(&pointer, value))
                     }
                     None => self.displaced.push(item(&pointer, value)),
                 }
+            }
+        }
+        Some(())
+    }
+
+    /// Returns the old names of the fields that a write appears to rename in the object at `pointer`.
+    fn renamed(
+        &mut self,
+        objects: &[&'s Alternative],
+        pointer: &str,
+        stored: &Members<'_>,
+        written: &Members<'_>,
+    ) -> Option<BTreeSet<&'s str>> {
+        let is_added = |name: &str| written.contains_key(name) && !stored.contains_key(name);
+        let mut renamed = BTreeSet::new();
+        if written.keys().all(|name| stored.contains_key(name)) {
+            return Some(renamed);
+        }
+        for other in self.others {
+            let mut walk = Walk::new(other, self.budget.0);
+            let mut before = walk.alternatives(&Nodes::from_iter(other.root), Kind::Object)?;
+            for name in pointer.split('/').skip(1) {
+                let nodes = walk.member(&before, &name.replace("~1", "/").replace("~0", "~"))?;
+                before = walk.alternatives(&nodes, Kind::Object)?;
+            }
+            self.budget = walk.budget;
+            for old in before {
+                for new in objects {
+                    let found = renames((other, old), (self.schema, new), &is_added, &mut self.budget)?;
+                    renamed.extend(found.into_iter().map(|(name, _)| name));
+                }
+            }
+        }
+        Some(renamed)
+    }
+
+    fn collect(&mut self, nodes: &Nodes, pointer: &str, value: &[u8], depth: usize) -> Option<()> {
+        if depth > DEPTH_MAX || pointer.len() > POINTER_BYTES_MAX || self.kept.len() > ITEMS_MAX {
+            return None;
+        }
+        let containers = self.containers(nodes, value)?;
+        if containers.is_empty() {
+            self.kept.extend(nodes.is_empty().then(|| item(pointer, value)));
+        } else if let Some(members) = members(value) {
+            for (name, value) in members {
+                let declared = self.member(&containers, &name)?;
+                self.collect(&declared, &format!("{pointer}{}", pointer_to(&name)), value, depth + 1)?;
+            }
+        } else {
+            for (position, value) in elements(value).into_iter().flatten().enumerate() {
+                let declared = self.element(&containers, position)?;
+                self.collect(&declared, &format!("{pointer}/{position}"), value, depth + 1)?;
             }
         }
         Some(())
