@@ -16,9 +16,8 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn plan(&self, plan: &ChangePlan) -> Result<Planned, RequestError> {
-        let plan = self.supported(plan.clone()).await?;
-        let request = HttpRequest::post("/v1/changes", "").json(&plan)?;
-        Ok(self.http.send_explained(&request).await?.json()?)
+        let request = || HttpRequest::post("/v1/changes", "");
+        self.send_plan(request, plan).await
     }
 
     /// Checks a plan and predicts its steps, without changing anything.
@@ -26,19 +25,27 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn preview(&self, plan: &ChangePlan) -> Result<PlanPreview, RequestError> {
-        let plan = self.supported(plan.clone()).await?;
-        let request = HttpRequest::post("/v1/changes/dry-run", "")
-            .json(&plan)?
-            .repeat(RetryPolicy::Freely);
-        Ok(self.http.send_explained(&request).await?.json()?)
+        let request = || HttpRequest::post("/v1/changes/dry-run", "").repeat(RetryPolicy::Freely);
+        self.send_plan(request, plan).await
     }
 
-    /// Omits the optional parts of a plan that a node of the cluster might reject.
-    async fn supported(&self, plan: ChangePlan) -> Result<ChangePlan, Error> {
-        if plan.has_row_checks() && self.node_status().await?.level < ROW_CHECKS_LEVEL {
-            return Ok(plan.without_row_checks());
+    /// Sends a plan, and sends it again without its optional parts if a node of an earlier release rejects them.
+    /// Checking the level first would omit them wrongly at a node that has not applied the current level yet.
+    async fn send_plan<T: serde::de::DeserializeOwned>(
+        &self,
+        request: fn() -> HttpRequest,
+        plan: &ChangePlan,
+    ) -> Result<T, RequestError> {
+        let mut response = self.http.send_explained(&request().json(plan)?).await;
+        let is_invalid = |it: &RequestError| matches!(&it.error, Error::Problem(problem) if [400, 413, 422].contains(&problem.status));
+        if plan.has_row_checks()
+            && response.as_ref().is_err_and(is_invalid)
+            && self.node_status().await?.level < ROW_CHECKS_LEVEL
+        {
+            let request = request().json(&plan.clone().without_row_checks())?;
+            response = self.http.send_explained(&request).await;
         }
-        Ok(plan)
+        Ok(response?.json()?)
     }
 
     /// Returns the complete manifest of a version that [`Admin::app`] lists.

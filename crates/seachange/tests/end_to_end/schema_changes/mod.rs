@@ -123,6 +123,9 @@ async fn check(kinds: &[Kind]) {
         }
     }
     let server = builder.start().await.unwrap();
+    if kinds.iter().any(|kind| kind.moves[0]["key"].is_string()) {
+        crate::binary::CommandLine::at(server.http_address().to_string()).install("transform");
+    }
     let runs = kinds.iter().map(|kind| {
         let run = Run::new(kind, server.http_address().to_string()).all_steps();
         AssertUnwindSafe(run)

@@ -120,8 +120,8 @@ pub struct MoveDeclaration {
     /// The target table, in this version.
     #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
     pub to: String,
-    /// The first version with the new layout. An upgrade from that version or a later one moves nothing. Defaults to
-    /// this version.
+    /// The first version with the new layout. It identifies the move, which runs only if it has not been applied yet.
+    /// Defaults to this version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u32>,
     /// The fields to move, as JSON pointers with an optional leading slash. If this version still declares the source
