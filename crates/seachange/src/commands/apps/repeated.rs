@@ -20,7 +20,10 @@ pub(super) async fn require_options(admin: &Admin, change: &ChangeRecord, option
     let is_other_rehearsal = options.rehearse.is_some() && options.rehearse.as_ref().map(normalized) != planned;
     let is_other_threshold = options.refusals_max.is_some() && options.refusals_max != change.refusals_max;
     let is_other_deadline = is_switched && !has_deadline(admin, change, options).await?;
+    let mut codes = change.blockers.iter().map(|blocker| blocker.code.as_str());
+    let is_checking = codes.any(|code| code == "checked_rows" || (code == "unfit_rows" && !options.verify_data));
     let compared = [
+        ("--skip-scan", options.skip_scan && is_checking),
         ("--finalize", options.finalize != change.finalize),
         ("--confirm-within", is_other_deadline),
         (
