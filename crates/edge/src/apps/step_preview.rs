@@ -2,7 +2,7 @@
 //!
 //! These are separate routes, because a released node would ignore a parameter and perform the step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::Json;
@@ -100,6 +100,9 @@ pub(crate) async fn finalize(
     }
     let mut preview = FinalizePreview::default();
     preview.warnings.extend(loss_warning(&catalog, id));
+    preview
+        .warnings
+        .extend(displacement_warnings(&catalog, &upgrade.application));
     let mut tables = examined_tables(&catalog, upgrade).split_off(&position.table);
     let Some((table, name)) = tables.pop_first() else {
         return Ok(Json(preview));
@@ -124,6 +127,18 @@ pub(crate) async fn finalize(
         None => preview.next_table.clone(),
     };
     Ok(Json(preview))
+}
+
+/// Describes the values of reverted versions that finalizing the application's moves would displace.
+fn displacement_warnings(catalog: &Catalog, application: &str) -> BTreeSet<String> {
+    let warnings = catalog.displaced_by_moves(application).map(|store| {
+        format!(
+            "finalizing the move displaces any values that the reverted version {} left in table {}. No later upgrade \
+             restores them, but `seachange app remainders {application}` still lists them",
+            store.version, store.table
+        )
+    });
+    warnings.collect()
 }
 
 /// Examines up to `rows_max` rows after the key `after`. Returns the last key if more rows follow.

@@ -38,6 +38,7 @@ pub(crate) async fn list(api: Api) -> Result<Json<JournalList>, ApiError> {
         list.journals.push(record);
     }
     list.remainders = remainders::counts(&api, &catalog).await?;
+    list.retained_tables = remainders::retained_tables(&api, &catalog).await?;
     Ok(Json(list))
 }
 

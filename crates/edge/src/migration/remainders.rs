@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::RemainderCounts;
+use client::wire::{RemainderCounts, RetainedTable};
 use machine::remainders::{Purpose, Request};
-use machine::{Catalog, Consistency, Read, ReadValue};
+use machine::{Catalog, Consistency, Feature, Read, ReadValue};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -43,6 +43,30 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
             if record.count > 0 || record.converting {
                 tables.push(record);
             }
+        }
+    }
+    Ok(tables)
+}
+
+/// Returns the retained tables that have rows in this node's state.
+pub(super) async fn retained_tables(api: &Api, catalog: &Catalog) -> Result<Vec<RetainedTable>, ApiError> {
+    let mut tables = Vec::new();
+    for name in catalog.applications.keys().filter(|_| catalog.has(Feature::Remainders)) {
+        if catalog.active_version(name).is_none() || catalog.retained_tables(name).next().is_none() {
+            continue;
+        }
+        let read = Read::Remainders {
+            application: name.clone(),
+            request: Request::RetainedTables,
+        };
+        let ReadValue::Remainders(page) = api.read(read, Consistency::Stale).await?.value else {
+            return Err(codes::wrong_value());
+        };
+        for (table, reverted) in page.retained_tables {
+            let mut record = RetainedTable::default();
+            (record.application, record.table) = (name.clone(), table);
+            record.reverted_version = reverted.map(|version| version.0);
+            tables.push(record);
         }
     }
     Ok(tables)

@@ -246,7 +246,8 @@ fn report_reverted_values(catalog: &Catalog, name: &str, checks: &mut Vec<Check>
         let what = format!(
             "any values that the reverted version {version} left in table {table} are restored if the new version has \
              the same layout; `seachange app remainders {name} {table}` lists them, and marks the rows that have \
-             changed since"
+             changed since. A value that equaled its conversion's result was not stored, so a corrected conversion or \
+             default changes it"
         );
         checks.push(verdict("remainders", &what, Ok(())));
     }

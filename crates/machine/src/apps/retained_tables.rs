@@ -11,8 +11,8 @@ use super::preconditions;
 use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
 use crate::{
-    Catalog, Change, Decision, Feature, Index, Manifest, PurgeTable, Read, Stop, TableId, Upgrade, Version, limits,
-    refused,
+    Catalog, Change, Decision, Feature, Index, Manifest, PurgeTable, Read, Stage, Stop, TableId, Upgrade, Version,
+    limits, refused,
 };
 
 /// Table ids by name.
@@ -60,6 +60,17 @@ impl Catalog {
             version.is_some_and(|version| self.spec_in(&version.manifest, table).is_some())
         });
         last.or_else(|| archived.max())
+    }
+
+    /// Returns the last version that declared a table, if the retained history shows that it was reverted.
+    pub(crate) fn reverted_owner(&self, application: &str, table: &str) -> Option<Version> {
+        let last = self.last_with_table(application, table)?;
+        let history = self.applications.get(application)?.history.iter();
+        let mut later = history.map(|(_, version)| *version).skip_while(|it| *it != last);
+        let is_reverted = |(_, change, upgrade): (_, &Change, &Upgrade)| {
+            upgrade.application == application && upgrade.to == last && change.stage == Stage::Reverted
+        };
+        (later.any(|it| it < last) || self.upgrades().any(is_reverted)).then_some(last)
     }
 
     /// Updates the retained tables after a switch or revert. Tables in `before` are retained unless the active version

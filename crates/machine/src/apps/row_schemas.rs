@@ -5,13 +5,13 @@ use crate::manifest::TableSpec;
 use crate::tables::model::schema::{Compatibility, compare, find_rename};
 use crate::tables::remainders::fields;
 use crate::tables::{checks, moves};
-use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, Version, truncate_middle};
+use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, TableMove, Version, truncate_middle};
 
 /// The length to which a field's pointer is shortened in a message.
 const FIELD_BYTES_MAX: usize = 200;
 
-/// Returns the plan's tables whose rows stay in place, with their new schemas.
-fn unmoved<'p>(
+/// Returns the plan's tables with their new schemas.
+fn tables<'p>(
     catalog: &Catalog,
     plan: &'p PlanApplication,
     safeguards: &'p Safeguards,
@@ -19,33 +19,53 @@ fn unmoved<'p>(
     if !catalog.has(Feature::RowSchemas) {
         return Vec::new();
     }
-    let moved = moves::performed(catalog, plan, safeguards);
     let schema = |table: &TableSpec| safeguards.contract.as_ref()?.row_schemas.get(&table.name);
-    let tables = plan.manifest.tables.iter();
-    let unmoved = tables.filter(|table| moved.iter().all(|one| one.to != table.name));
-    unmoved.map(|table| (table, schema(table))).collect()
+    plan.manifest
+        .tables
+        .iter()
+        .map(|table| (table, schema(table)))
+        .collect()
 }
 
-fn has_shape(manifest: &Manifest, table: &TableSpec) -> bool {
-    manifest.table(&table.name).is_some_and(|it| it.shape == table.shape)
+/// Returns the table of `old` whose documents `table` has without any conversion, given the moves between them.
+fn origin<'m>(
+    old: &'m Manifest,
+    moved: &[&TableMove],
+    safeguards: &Safeguards,
+    table: &TableSpec,
+) -> Option<&'m TableSpec> {
+    let mut moves = moved.iter().filter(|one| one.to == table.name);
+    let Some(one) = moves.next() else {
+        return old.table(&table.name).filter(|it| it.shape == table.shape);
+    };
+    let source = old.table(&one.from)?;
+    let is_converted = table.converts_from(safeguards.contract.as_deref(), source.shape);
+    // If a table has several sources, each of them receives only some of its rows.
+    (one.is_verbatim() && !is_converted && moves.next().is_none()).then_some(source)
 }
 
-/// Returns the version that a revert would restore, if it would read the table's rows without a conversion.
+/// Returns the version that a revert would restore and its table, if it would read the rows without a conversion.
 fn revert_reader<'c>(
     catalog: &'c Catalog,
     plan: &PlanApplication,
     safeguards: &Safeguards,
     table: &TableSpec,
-) -> Option<&'c Manifest> {
-    let application = catalog.applications.get(&plan.manifest.application)?;
-    let target = if safeguards.replace {
-        let open = catalog.upgrade(application.reversible?)?;
-        open.from
-            .filter(|_| open.tables_before.get(&table.name) == application.tables.get(&table.name))
+) -> Option<(Version, &'c TableSpec)> {
+    let name = &plan.manifest.application;
+    let application = catalog.applications.get(name)?;
+    let (target, moved) = if safeguards.replace {
+        let running = catalog.moving(name).into_iter().flat_map(|it| &it.moves);
+        // A replacement can have other reverse programs.
+        let declared = running.filter_map(|one| safeguards.moves().iter().find(|it| it.has_tables_of(&one.spec)));
+        (catalog.upgrade(application.reversible?)?.from?, declared.collect())
     } else {
-        application.active.filter(|_| !plan.finalize)
+        (
+            application.active.filter(|_| !plan.finalize)?,
+            moves::performed(catalog, plan, safeguards),
+        )
     };
-    Some(&application.versions.get(&target?)?.manifest).filter(|it| has_shape(it, table))
+    let old = &application.versions.get(&target)?.manifest;
+    Some((target, origin(old, &moved, safeguards, table)?))
 }
 
 fn describe_field(field: &str) -> String {
@@ -70,10 +90,11 @@ pub(super) fn conflict<'p>(
 ) -> Option<(&'p TableSpec, String)> {
     let (application, new) = (&plan.manifest.application, plan.manifest.version);
     let active = active_manifest(catalog, plan)?;
-    let mut tables = unmoved(catalog, plan, safeguards).into_iter();
+    let moved = moves::performed(catalog, plan, safeguards);
+    let mut tables = tables(catalog, plan, safeguards).into_iter();
     tables.find_map(|(table, schema)| {
         let (name, shape, schema) = (&table.name, table.shape, schema?);
-        if !has_shape(active, table) {
+        if moved.iter().all(|one| one.to != *name) && active.table(name).is_none_or(|it| it.shape != shape) {
             let (reverted, written) = fields::last_writer(catalog, application, table)?;
             let problem = incompatibility(written, schema)?;
             let reason = format!(
@@ -82,8 +103,9 @@ pub(super) fn conflict<'p>(
             );
             return Some((table, reason));
         }
-        let old = revert_reader(catalog, plan, safeguards, table)?.version;
-        let problem = incompatibility(schema, catalog.row_schema(application, old, name)?)?;
+        let (old, source) = revert_reader(catalog, plan, safeguards, table)?;
+        let shape = source.shape;
+        let problem = incompatibility(schema, catalog.row_schema(application, old, &source.name)?)?;
         let first = if safeguards.replace {
             "End the open change first. Then give"
         } else {
@@ -100,11 +122,18 @@ pub(super) fn conflict<'p>(
 
 /// Returns at most one warning for each table. Tables without any schema have none, as in earlier releases.
 pub(super) fn warnings(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<String> {
-    let tables = unmoved(catalog, plan, safeguards).into_iter();
+    let moved = moves::performed(catalog, plan, safeguards);
+    let tables = tables(catalog, plan, safeguards).into_iter();
     let warnings = tables.filter_map(|(table, schema)| {
-        let side = |it: &Manifest| (it.version, catalog.row_schema(&it.application, it.version, &table.name));
+        let side = |(version, it): (Version, &TableSpec)| {
+            (
+                version,
+                catalog.row_schema(&plan.manifest.application, version, &it.name),
+            )
+        };
         let new = (plan.manifest.version, schema);
-        let active = active_manifest(catalog, plan).filter(|it| has_shape(it, table))?;
+        let active = active_manifest(catalog, plan)?;
+        let active = (active.version, origin(active, &moved, safeguards, table)?);
         warning(&table.name, side(active), new, true).or_else(|| {
             let old = revert_reader(catalog, plan, safeguards, table)?;
             warning(&table.name, new, side(old), false).or_else(|| rename_warning(&table.name, side(old), new))

@@ -5,8 +5,9 @@
 
 use super::{Contents, Store, stores};
 use crate::manifest::TableSpec;
+use crate::tables::model::moves::Side;
 use crate::tables::model::schema::declares_more;
-use crate::{Catalog, Feature, RowSchema, TableId, Upgrade, Version};
+use crate::{Catalog, Feature, RowSchema, StoredMove, TableId, Upgrade, Version};
 
 /// The number of superseded schemas in a marker, each of which costs a write another pass. Fields that further versions
 /// drop stay in their rows. Changing this requires a new level.
@@ -43,6 +44,16 @@ struct Table {
     new: Option<RowSchema>,
 }
 
+impl Table {
+    fn side(&self) -> Side<'_> {
+        Side {
+            name: &self.spec.name,
+            id: self.id,
+            shape: self.spec.shape,
+        }
+    }
+}
+
 /// Returns the tables of an upgrade's new version, which must be active.
 fn tables(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Table> {
     let name = &upgrade.application;
@@ -66,24 +77,24 @@ fn tables(catalog: &Catalog, upgrade: &Upgrade) -> Vec<Table> {
 }
 
 /// Protects the fields of `declared`, unless `other` declares all of them.
-fn mark(catalog: &mut Catalog, name: &str, table: &Table, version: Version, declared: &RowSchema, other: &RowSchema) {
+fn mark(catalog: &mut Catalog, name: &str, table: Side<'_>, version: Version, declared: &RowSchema, other: &RowSchema) {
     if covers(other, declared) {
         return;
     }
     stores::remove(catalog, name, &|store| match &store.contents {
         Contents::Fields {
             rows_of, shape, schema, ..
-        } => (*rows_of, *shape) == (table.id, table.spec.shape) && covers(declared, schema),
+        } => (*rows_of, *shape) == (table.id, table.shape) && covers(declared, schema),
         Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
     });
     let contents = Contents::Fields {
         rows_of: table.id,
-        shape: table.spec.shape,
+        shape: table.shape,
         schema: declared.clone(),
         superseded: Vec::new(),
         is_closed: false,
     };
-    stores::add(catalog, name, &table.spec.name, version, contents);
+    stores::add(catalog, name, table.name, version, contents);
     stores::add_displaced_stores(catalog, name);
 }
 
@@ -93,7 +104,7 @@ fn mark_adopted(catalog: &mut Catalog, name: &str, table: &Table) {
         && let Some((version, schema)) = last_writer(catalog, name, &table.spec)
     {
         let schema = schema.clone();
-        mark(catalog, name, table, version, &schema, new);
+        mark(catalog, name, table.side(), version, &schema, new);
     }
 }
 
@@ -104,10 +115,55 @@ pub(super) fn open(catalog: &mut Catalog, upgrade: &Upgrade) {
     for table in tables(catalog, upgrade) {
         mark_adopted(catalog, name, &table);
         if let (Some(from), Some(old), Some(new)) = (upgrade.from, &table.old, &table.new) {
-            mark(catalog, name, &table, from, old, new);
-            mark(catalog, name, &table, upgrade.to, new, old);
+            mark(catalog, name, table.side(), from, old, new);
+            mark(catalog, name, table.side(), upgrade.to, new, old);
         }
     }
+    let moves = catalog.moving(name).map(|it| it.moves.clone()).unwrap_or_default();
+    for one in moves.iter().filter(|one| one.copies_unlisted_fields()) {
+        mark_moved(catalog, upgrade, one);
+    }
+}
+
+/// Protects each version's fields in the table that the other version writes.
+fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, one: &StoredMove) {
+    let (name, from) = (&upgrade.application, upgrade.from.unwrap_or_default());
+    let (source, target) = one.sides(false);
+    let old = catalog.row_schema(name, from, source.name).cloned();
+    let Some((old, new)) = old.zip(catalog.row_schema(name, upgrade.to, target.name).cloned()) else {
+        return;
+    };
+    // The copied rows also contain the fields of reverted and replaced versions.
+    let inherited = catalog.stores(name).to_vec();
+    for mut store in inherited {
+        if let Contents::Fields {
+            rows_of,
+            shape,
+            is_closed: false,
+            ..
+        } = &mut store.contents
+            && (*rows_of, *shape) == (source.id, source.shape)
+        {
+            (*rows_of, *shape) = (target.id, target.shape);
+            if catalog.stores(name).iter().all(|it| it.contents != store.contents) {
+                stores::add(catalog, name, target.name, store.version, store.contents);
+            }
+        }
+    }
+    mark(catalog, name, target, from, &old, &new);
+    mark(catalog, name, source, upgrade.to, &new, &old);
+}
+
+/// Removes the previous version's markers from the target of finalized moves, and returns the last one's schema.
+fn unmark_moved(catalog: &mut Catalog, upgrade: &Upgrade, table: TableId) -> Option<RowSchema> {
+    let name = &upgrade.application;
+    let is_old = |it: &Store| it.is_marker() && it.rows_of() == Some(table) && Some(it.version) == upgrade.from;
+    let last = catalog.stores(name).iter().rfind(|it| is_old(it))?.contents.clone();
+    stores::remove(catalog, name, &is_old);
+    let Contents::Fields { schema, .. } = last else {
+        return None;
+    };
+    Some(schema)
 }
 
 /// Closes the markers of the shape that a finalized upgrade has replaced, so that the conversion displaces their fields.
@@ -151,9 +207,12 @@ impl Catalog {
 /// Ends the protection of the fields that a finalized version has adopted or dropped.
 pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
     let name = &upgrade.application;
-    for table in tables(catalog, upgrade) {
+    for mut table in tables(catalog, upgrade) {
         mark_adopted(catalog, name, &table);
         close_replaced(catalog, upgrade, &table);
+        if upgrade.tables_before.get(&table.spec.name) != Some(&table.id) {
+            table.old = unmark_moved(catalog, upgrade, table.id);
+        }
         let is_of_table = |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker();
         let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| covers(it, schema));
         stores::remove(catalog, name, &|store| match &store.contents {

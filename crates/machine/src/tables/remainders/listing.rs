@@ -37,6 +37,17 @@ pub(crate) fn serve(
             page.stores.retain(|summary| summary.totals.records > 0);
             Ok(page)
         }
+        Request::RetainedTables => {
+            let mut page = Page::default();
+            for (table, id) in catalog.retained_tables(name) {
+                let is_moved = catalog.moving(name).is_some_and(|it| it.is_source(id, false));
+                if !is_moved && !next_rows(state, id, &[], 1)?.rows.is_empty() {
+                    page.retained_tables
+                        .push((table.to_owned(), catalog.reverted_owner(name, table)));
+                }
+            }
+            Ok(page)
+        }
         Request::Values { store, after, limit } => {
             let Some((store, _)) = stores.find(|(known, _)| known.id == *store) else {
                 return Ok(Page::default());

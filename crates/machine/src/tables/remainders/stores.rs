@@ -216,6 +216,22 @@ pub(crate) fn close_moves(catalog: &mut Catalog, name: &str, moving: &RunningMov
 }
 
 impl Catalog {
+    /// Returns the stores of reverted versions whose values become displaced if the running moves are finalized.
+    pub fn displaced_by_moves(&self, name: &str) -> impl Iterator<Item = &Store> {
+        self.stores(name).iter().filter(move |store| {
+            let mut moves = self.moving(name).into_iter().flat_map(|it| &it.moves);
+            moves.any(|one| {
+                let is_source = store.rows_of() == Some(one.from) || store.has_source(one.from);
+                let is_reverted = if store.is_marker() {
+                    !one.copies_unlisted_fields()
+                } else {
+                    self.purpose_of(name, store) == Some(Purpose::Reverted)
+                };
+                is_source && is_reverted
+            })
+        })
+    }
+
     /// Returns why a store is retained. Returns `None` if its values are discarded, or are copies that a running move
     /// maintains for the other version.
     #[must_use]

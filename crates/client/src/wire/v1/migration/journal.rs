@@ -16,6 +16,23 @@ pub struct JournalList {
     /// The remainders that are not part of the copied rows, for all active applications.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remainders: Vec<RemainderCounts>,
+    /// The retained tables that have rows, for all active applications. The list is empty below level 4.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained_tables: Vec<RetainedTable>,
+}
+
+/// A table that no migration copies, because the active version does not declare it.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RetainedTable {
+    /// The application's name.
+    pub application: String,
+    /// The table's name.
+    pub table: String,
+    /// The last version that declared the table, if that version was reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverted_version: Option<u32>,
 }
 
 /// The values of reverted versions and the displaced values of one table.

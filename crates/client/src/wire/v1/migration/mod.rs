@@ -19,7 +19,7 @@ pub use details::{
     MigrationVerdictState, ResynchronizeRequest,
 };
 pub use import::{ExportParameters, ExportedRows, ImportBatch, ImportRow};
-pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts};
+pub use journal::{JournalChanged, JournalList, JournalRecord, RemainderCounts, RetainedTable};
 pub use lineage::{
     ClusterReport, ConfirmedReopenRequest, FinalizeRequest, LineageRecord, OtherCluster, RESTORED_FROM_HEADER,
     RelatedCluster, ReportedProblem, RevertRecord, RevertRequest, RevertStage,

@@ -2,6 +2,7 @@
 
 mod checks;
 mod layouts;
+mod moved_schemas;
 mod moves;
 mod parts;
 mod property;

@@ -30,7 +30,7 @@ fn deployed(layout: &Layout) -> Shop {
     shop
 }
 
-fn preview(shop: &Shop, new: &Layout) -> crate::change::Preview {
+pub(super) fn preview(shop: &Shop, new: &Layout) -> crate::change::Preview {
     let mut plan = PlanApplication {
         manifest: Run::manifest(3, 1, &[]),
         code: Code::Native,

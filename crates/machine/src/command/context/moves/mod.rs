@@ -7,6 +7,7 @@ mod groups;
 mod partial;
 mod restore;
 mod reverse;
+mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -178,6 +179,7 @@ impl<'a> CommandContext<'a> {
         let delta = self.indexing.iter().flat_map(|indexing| &indexing.moves);
         let clash = delta.into_iter().find(|(_, delta)| back && delta.duplicates > 0);
         let Some((number, delta)) = clash else {
+            self.require_readable_sources(moving)?;
             return self.capture_groups(moving, &moved);
         };
         let sample = delta.samples.first();

@@ -298,6 +298,8 @@ impl<'a> CommandContext<'a> {
             None => None,
         };
         let actual = self.old_document(directed, key)?;
-        Ok(patch::difference(actual.as_deref(), derived.as_deref()))
+        let mut items = patch::difference(actual.as_deref(), derived.as_deref());
+        items.extend(self.undeclared_in_targets(directed, &parts)?);
+        Ok(items)
     }
 }

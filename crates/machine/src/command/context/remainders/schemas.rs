@@ -118,12 +118,18 @@ impl<'a> CommandContext<'a> {
             && let Some(moving) = self.tables.moving()
             && let Some((source, target)) = self.row(from.id, from.key)?.zip(self.row(to.id, to.key)?)
         {
+            // In a split, the main part receives these fields, whichever part stores the displaced values.
+            let main = moving
+                .moves
+                .iter()
+                .find(|it| it.from == from.id && it.is_main_part() && !it.is_converted);
+            let (table, target) = main.map_or((to.table, &target), |it| (it.spec.to.as_str(), &source));
             let schema = self
                 .tables
                 .catalog
-                .row_schema(self.application(), moving.to, to.table)
+                .row_schema(self.application(), moving.to, table)
                 .cloned();
-            self.displace_protected((from, &source), (to, &target), schema.as_ref())?;
+            self.displace_protected((from, &source), (to, target), schema.as_ref())?;
         }
         Ok(())
     }

@@ -157,6 +157,11 @@ impl StoredMove {
         delta.apply_to(&mut self.clashes, &mut self.failed, &mut self.samples);
     }
 
+    /// Returns whether both directions copy the fields that the move does not name.
+    pub(crate) fn copies_unlisted_fields(&self) -> bool {
+        !self.is_converted && (self.spec.is_verbatim() || self.is_main_part())
+    }
+
     /// Returns whether this move copies the main part of a split row: the fields that no other move copies. Every row
     /// has a main part, which is stored under the row's original key.
     pub(crate) fn is_main_part(&self) -> bool {
@@ -397,6 +402,11 @@ impl TableMove {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.forward.document.is_none()
+    }
+
+    /// Returns whether neither direction has a program for documents.
+    pub(crate) fn is_verbatim(&self) -> bool {
+        self.is_whole() && self.back.document.is_none()
     }
 
     /// Returns every jq program of the move, with a human-readable description of its purpose.

@@ -10,6 +10,8 @@ use crate::{TableId, Version};
 pub enum Request {
     /// Summarizes the stores that are not empty.
     Summary,
+    /// Lists the retained tables that have rows.
+    RetainedTables,
     /// Lists the values of up to `limit` records of a store. `after` is empty, or the `next` of the previous page.
     Values { store: TableId, after: Bytes, limit: usize },
     /// Lists the values that finalizing the open change would discard from up to `limit` rows. `table` is a table of
@@ -22,6 +24,8 @@ pub enum Request {
 pub struct Page {
     /// The summaries, in ascending order of their store ids.
     pub stores: Vec<Summary>,
+    /// The name of each retained table, and the last version that declared it if that version was reverted.
+    pub retained_tables: Vec<(String, Option<Version>)>,
     pub values: Vec<Value>,
     /// The number of rows or records that were read.
     pub examined: u64,

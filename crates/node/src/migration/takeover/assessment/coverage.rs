@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::wire::{RemainderCounts, RowsParameters, StreamRecord};
+use client::wire::{RemainderCounts, RetainedTable, RowsParameters, StreamRecord};
 use client::{Admin, Error};
 use futures::{StreamExt, TryStreamExt};
 use machine::kafka::is_partition;
@@ -35,6 +35,7 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
             finding
         }));
     }
+    findings.extend(source.retained_tables.iter().map(retained_table));
     for name in source.topics.iter().map(|topic| &topic.name) {
         if !assessment.catalog.follows_topic(assessment.plan.cluster, name) {
             let message = format!(
@@ -149,6 +150,23 @@ fn remainders(counts: &RemainderCounts, shape: Result<Shape, &str>, can_accept: 
     Some(finding.with_count(count))
 }
 
+/// Reports a retained table. Its rows are a loss if a revert, and not an upgrade, removed the table.
+fn retained_table(retained: &RetainedTable) -> Finding {
+    let table = format!("{}.{}", retained.application, retained.table);
+    let Some(version) = retained.reverted_version else {
+        let message = format!("the rows of table {table} stay behind, because the active version does not declare it");
+        return Finding::new("retained_table", FindingStatus::Note, table, message);
+    };
+    let message =
+        format!("the rows of table {table} stay behind, because it belongs to the reverted version {version}");
+    Finding::new(
+        "reverted_table",
+        FindingStatus::Loss,
+        format!("{table}:remainders"),
+        message,
+    )
+}
+
 fn stream(assessment: Assessment<'_>, stream: &StreamRecord) -> Option<Finding> {
     let name = &stream.name;
     // A stream that was never written to has nothing to lose.
@@ -175,6 +193,17 @@ pub(super) fn is_copied(assessment: Assessment<'_>, stream: &str) -> bool {
 mod tests {
     use super::super::accepts;
     use super::*;
+
+    #[test]
+    fn only_reverted_tables_require_acceptance() {
+        let mut table = RetainedTable::default();
+        (table.application, table.table) = ("shop".into(), "orders".into());
+        assert_eq!(retained_table(&table).status, FindingStatus::Note);
+        table.reverted_version = Some(2);
+        let finding = retained_table(&table);
+        assert_eq!(finding.status, FindingStatus::Loss);
+        assert!(accepts("shop.orders:remainders", &finding));
+    }
 
     #[test]
     fn remainders_require_acceptance() {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use client::wire::{
-    ApplicationInfo, Code, JournalRecord, RemainderCounts, StreamList, StreamRecord, TopicRecord, VersionInfo,
+    ApplicationInfo, Code, JournalRecord, RemainderCounts, RetainedTable, StreamList, StreamRecord, TopicRecord,
+    VersionInfo,
 };
 use client::{Admin, Error};
 use machine::{Index, TRANSFORM};
@@ -18,6 +19,7 @@ pub(in crate::migration::takeover) struct Inventory {
     /// The journals, if they were requested.
     pub journals: Vec<JournalRecord>,
     pub remainders: Vec<RemainderCounts>,
+    pub retained_tables: Vec<RetainedTable>,
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
 }
@@ -62,6 +64,7 @@ impl Inventory {
             topics: topics.topics,
             journals: if with_journals { list.journals } else { Vec::new() },
             remainders: list.remainders,
+            retained_tables: list.retained_tables,
             empty_tables: BTreeSet::new(),
         })
     }
