@@ -22,12 +22,14 @@ pub(crate) struct Effects {
     pub(crate) events: Events,
     /// The total size of the writes and events so far.
     pub(crate) bytes: usize,
+    /// The total size of the remainders, and of the rows that they belong to. A small write can retain a large value.
+    pub(crate) remainder_bytes: usize,
 }
 
 impl Effects {
     /// Empties the buffers for reuse by the next command.
     pub(crate) fn cleared(mut self) -> Effects {
-        self.bytes = 0;
+        (self.bytes, self.remainder_bytes) = (0, 0);
         self.writes.clear();
         self.events.clear();
         self

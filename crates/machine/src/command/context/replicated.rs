@@ -44,14 +44,14 @@ impl CommandContext<'_> {
         if let Some(image) = image {
             return self.put_image(table, key, image).map(Some);
         }
-        self.effects.bytes = 0;
+        (self.effects.bytes, self.effects.remainder_bytes) = (0, 0);
         self.delete(table, key).map(|()| None)
     }
 
     /// Writes a row with its expiry time. Returns the row as it will be stored.
     pub(crate) fn put_image(&mut self, table: &str, key: &[u8], image: &RowImage) -> Result<RowImage, Misuse> {
         // The size limit of a command does not apply, because one source entry can contain many commands.
-        self.effects.bytes = 0;
+        (self.effects.bytes, self.effects.remainder_bytes) = (0, 0);
         let image = self.as_written(table, key, image)?;
         self.put_copy(table, key, &image.document)?;
         if let Some(at) = image.expires_at {

@@ -187,3 +187,22 @@ fn reverted_values_follow_a_moved_row() {
     shop.put("sales", "a", Value::Null);
     assert!(!shop.stores_text("JPY"));
 }
+
+#[test]
+fn retained_bytes_of_a_command_are_limited() {
+    let mut shop = switched();
+    shop.code.migrate = Rc::new(|_, _, _| Some(json!(0)));
+    // Prevents the automatic revert.
+    shop.code.broken = Some(Version(1));
+    let id = shop.catalog().applications["notes"].tables["orders"];
+    let large = Row::new(Shape(1), json!("x".repeat(1 << 20)).to_string().into());
+    let mut writes = Vec::new();
+    for key in (0..130).map(|key| key.to_string()) {
+        shop.run.rows.put(id, key.as_bytes(), large.clone());
+        writes.push(json!(["orders", key, 0]));
+    }
+    let Outcome::Failed(failure) = shop.send(writes.into()) else {
+        panic!("the command did not fail")
+    };
+    assert_eq!(failure.code().name(), "effects_too_large");
+}

@@ -232,10 +232,12 @@ impl<'a> CommandContext<'a> {
             return self.propagate_rows(directed, keys);
         }
         while self.effects.bytes < limits::EFFECTS_BYTES_MAX / 4
+            && self.effects.remainder_bytes < super::remainders::REMAINDER_BYTES_MAX / 4
             && let Some(key) = keys.next()
         {
             self.propagate_row(directed, key)?;
         }
+        self.effects.remainder_bytes = 0;
         // This completes the resulting index updates and resolved conflicts.
         self.propagate_rows(directed, [])
     }

@@ -1,5 +1,5 @@
 //! Maintenance of remainders within a command. Every write to an application's row goes through
-//! [`CommandContext::write_row`]. The resulting writes do not count towards the command's size limit.
+//! [`CommandContext::write_row`]. The resulting writes have a size limit of their own.
 
 mod displaced;
 mod schemas;
@@ -9,10 +9,14 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use crate::log::codec::Codec;
+use crate::outcome::failure::Oversize;
 use crate::state::system::decode;
 use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::{Record, TOTALS, Totals};
 use crate::{Misuse, Row, TableId};
+
+/// The size of the remainders and their rows above which a command fails. Changing it requires a new level.
+pub(super) const REMAINDER_BYTES_MAX: usize = 128 << 20;
 
 /// The location of a row.
 #[derive(Clone, Copy)]
@@ -69,6 +73,12 @@ impl<'a> CommandContext<'a> {
             self.effects.writes.insert(at.id, at.key, row);
             return Ok(());
         }
+        if let Some(row) = &row {
+            if self.effects.remainder_bytes > REMAINDER_BYTES_MAX {
+                return Err(Misuse::Failed(Oversize::Effects.failure()));
+            }
+            self.effects.remainder_bytes += row.document.len();
+        }
         if row.is_some() && self.is_expired(at.id, at.key)? {
             self.write_with_remainders(at, None, None)?;
         }
@@ -114,6 +124,7 @@ impl<'a> CommandContext<'a> {
             totals.rewritten = totals.rewritten.saturating_sub(was_rewritten.into());
         }
         if let Some((record, after)) = record.zip(after.as_ref()) {
+            self.effects.remainder_bytes += key.len() + after.len();
             totals.records += 1;
             totals.bytes += (key.len() + after.len()) as u64;
             totals.rewritten += u64::from(record.is_rewritten());
