@@ -49,7 +49,6 @@ pub use apps::model::rehearsal::{
     Tally, Window, WindowReport,
 };
 pub use apps::model::retention::{ArchiveSummary, DropModule, PurgeTable, RetireVersion};
-pub use apps::model::row_schema::RowSchema;
 pub use apps::model::safeguards::{AutomaticRevert, RevertCause, SafeguardState, Safeguards};
 pub use apps::model::usage::Usage;
 pub use apps::model::verification::{AssignVerification, RowTally, Verification, VerificationReport, VerifiedRows};
@@ -138,6 +137,7 @@ pub use tables::model::indexes::{DropIndex, FillIndex, Indexes, PendingIndex, Ro
 pub use tables::model::moves::{
     Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, RunningMoves, StoredMove, TableMove,
 };
+pub use tables::model::row_schema::RowSchema;
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
 pub use tables::moves::{next_move, planned as planned_moves};
 pub use tables::remainders;

@@ -83,6 +83,11 @@ fn severity(code: HealthCode) -> HealthSeverity {
     }
 }
 
+const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
+     switch --from OTHER` at the cluster that should serve";
+const UNREADABLE_REMEDY: &str = "see the rows with `seachange app show APP`, then repair them and run `seachange app convert APP --resume` \
+     (level 4), or finalize a version that can convert them";
+
 /// Returns the remedy for a code, as a clause that can follow the cause after a colon. `APP` is a placeholder for the
 /// application's name.
 fn remedy(code: HealthCode) -> &'static str {
@@ -107,10 +112,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::SuccessorUnavailable | C::ForwardingFailed => {
             "start the successor, or run `seachange migrate reopen` if it is permanently lost"
         }
-        C::CutoverIncomplete => {
-            "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
-             switch --from OTHER` at the cluster that should serve"
-        }
+        C::CutoverIncomplete => CUTOVER_REMEDY,
         C::MigrationStalled
         | C::MigrationLagging
         | C::MigrationDiverged
@@ -129,10 +131,7 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsFailed => "see the errors with `seachange call list APP`, then deploy a fix, or retry or cancel them",
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
-        C::RowsUnreadable => {
-            "see the rows with `seachange app show APP`, then repair them and run `seachange app convert APP --resume` \
-             (level 4), or finalize a version that can convert them"
-        }
+        C::RowsUnreadable => UNREADABLE_REMEDY,
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

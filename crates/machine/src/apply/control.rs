@@ -60,9 +60,7 @@ impl Machine {
             Body::ReportDigest(report) => self.report_digest(index, &report),
             Body::OpenWindow(open) => rehearsal::open_window(self.catalog_mut(), index, time, open),
             Body::Rehearsed(said) => rehearsal::record_findings(self.catalog_mut(), index, time, said),
-            Body::ConvertRows(convert) => self.convert_rows(index, &convert, world)?,
-            Body::FillIndex(fill) => self.fill_index(index, &fill, world)?,
-            Body::FillTable(fill) => self.fill_table(index, &fill, world)?,
+            Body::ConvertRows(_) | Body::FillIndex(_) | Body::FillTable(_) => self.on_batch(index, &body, world)?,
             Body::RunTimers(requested) => self.run_timers(index, &requested, world)?,
             Body::ResolveTimers(request) => self.resolve_timers(index, &request, world)?,
             Body::SwitchFeed(requested) => self.switch_feed(index, &requested),
@@ -89,6 +87,15 @@ impl Machine {
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
             Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_) => misrouted(&body)?,
         })
+    }
+
+    fn on_batch(&mut self, index: Index, body: &Body, world: &mut World<'_>) -> Result<Decision, Stop> {
+        match body {
+            Body::ConvertRows(convert) => self.convert_rows(index, convert, world),
+            Body::FillIndex(fill) => self.fill_index(index, fill, world),
+            Body::FillTable(fill) => self.fill_table(index, fill, world),
+            other => misrouted(other),
+        }
     }
 
     fn on_calls(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {

@@ -47,32 +47,8 @@ impl Machine {
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
             return (Err(self.catalog.inactive_read_error(application)), false);
         };
-        if let Read::Scan {
-            table,
-            start,
-            end: None,
-            limit,
-            reverse: false,
-            ..
-        } = read
-            && table == crate::FAILED_TIMERS
-        {
-            let failed = crate::tables::timers::list_failed(state, application, start, *limit);
-            return (failed.map_err(|error| read_misuse(error.into())), false);
-        }
-        if let Read::Scan {
-            table,
-            start,
-            end: None,
-            limit,
-            reverse: false,
-            ..
-        } = read
-            && let Some(name) = table.strip_prefix(EXPIRY)
-            && let Some(id) = (self.catalog.applications.get(application)).and_then(|known| known.tables.get(name))
-        {
-            let expiries = crate::tables::timers::list_expiries(state, application, *id, start, *limit);
-            return (expiries.map_err(|error| read_misuse(error.into())), false);
+        if let Some(timers) = self.list_timers(read, state) {
+            return (timers.map_err(|error| read_misuse(error.into())), false);
         }
         let now = match read {
             // Return the expiry time even if it has passed. The caller has just read the row, and if the row has
@@ -97,6 +73,33 @@ impl Machine {
         applications.end_entry();
         converter.end_entry();
         (value, is_ahead_of_log)
+    }
+
+    /// Responds to a scan of failed timers or of expiry times. Returns `None` for any other read.
+    fn list_timers(&self, read: &Read, state: &dyn StateRead) -> Option<Result<ReadValue, crate::StateError>> {
+        let Read::Scan {
+            application,
+            table,
+            start,
+            end: None,
+            limit,
+            reverse: false,
+        } = read
+        else {
+            return None;
+        };
+        if table == crate::FAILED_TIMERS {
+            return Some(crate::tables::timers::list_failed(state, application, start, *limit));
+        }
+        let name = table.strip_prefix(EXPIRY)?;
+        let id = self.catalog.applications.get(application)?.tables.get(name)?;
+        Some(crate::tables::timers::list_expiries(
+            state,
+            application,
+            *id,
+            start,
+            *limit,
+        ))
     }
 
     fn read_in(

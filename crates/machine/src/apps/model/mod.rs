@@ -7,7 +7,6 @@ pub(crate) mod conversion;
 pub(crate) mod events;
 pub(crate) mod rehearsal;
 pub(crate) mod retention;
-pub(crate) mod row_schema;
 pub(crate) mod safeguards;
 pub(crate) mod usage;
 pub(crate) mod verification;

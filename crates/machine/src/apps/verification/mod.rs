@@ -41,10 +41,7 @@ pub fn verify_rows(
     else {
         return Ok(found);
     };
-    // Include retained tables, whose rows become readable again if the new version declares them.
-    let retained = catalog.retained_tables(&upgrade.application);
-    let mut ids: BTreeMap<String, TableId> = retained.map(|(name, id)| (name.to_owned(), id)).collect();
-    ids.extend(application.tables.clone());
+    let ids = tables_with_rows(catalog, &upgrade.application, application);
     let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
         return Ok(found);
     };
@@ -95,6 +92,12 @@ pub fn verify_rows(
     }
     converter.end_entry();
     Ok(found)
+}
+
+/// Includes retained tables, whose rows become readable again if the new version declares them.
+fn tables_with_rows(catalog: &Catalog, name: &str, application: &crate::Application) -> BTreeMap<String, TableId> {
+    let retained = catalog.retained_tables(name).map(|(name, id)| (name.to_owned(), id));
+    retained.chain(application.tables.clone()).collect()
 }
 
 /// The conversions to verify for one table.

@@ -49,6 +49,7 @@ impl Body {
             Body::RequestBackup(_) => Action::to(Right::Backup),
             Body::TrimStreams(_) | Body::StepTiering(_) | Body::ReportTiering(_) => Action::to(Right::Operate),
             Body::RunTimers(_) | Body::UpdateCalls(_) | Body::PauseCalls(_) => Action::to(Right::Operate),
+            Body::FillIndex(_) | Body::DropIndex(_) | Body::FillTable(_) => Action::to(Right::Operate),
             Body::HandOver(requested) => Action::to(required_right(&requested.step)),
             Body::ChangeTopic(requested) => requested.required_permission(),
             Body::Attributed(requested) => requested.body.required_action(catalog),
@@ -79,9 +80,6 @@ impl Body {
             | Body::PlanMembers(_)
             | Body::UpdateMember(_)
             | Body::Recover(_)
-            | Body::FillIndex(_)
-            | Body::DropIndex(_)
-            | Body::FillTable(_)
             | Body::PlanMigration(_)
             | Body::ImportRows(_)
             | Body::ControlMigration(_)

@@ -6,5 +6,6 @@ pub(crate) mod indexes;
 pub(crate) mod json;
 pub(crate) mod moves;
 pub(crate) mod remainders;
+pub(crate) mod row_schema;
 pub(crate) mod schema;
 pub(crate) mod timers;
