@@ -374,7 +374,10 @@ fn row_schema_is_written_into_package() {
     for kind in ["integer", "null"] {
         write_row_schema(&package, "numbers", &serde_json::json!({"type": kind})).unwrap();
         let written = std::fs::read_to_string(package.join("schemas/tables/numbers.json")).unwrap();
-        assert_eq!(written, format!("{{\n  \"type\": \"{kind}\"\n}}\n"));
+        assert_eq!(
+            written,
+            format!("{{\n  \"type\": \"{kind}\",\n  \"x-decoder\": \"serde\"\n}}\n")
+        );
     }
     let error = write_row_schema(&package, "tables/numbers", &true).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidInput);

@@ -8,6 +8,8 @@ use serde::Serialize;
 /// Writes the JSON Schema of a table's rows to `schemas/tables/TABLE.json` in `package`, the directory of the manifest.
 /// Set the table's `schema` in the manifest to that path.
 ///
+/// The file gets the keyword `"x-decoder": "serde"`, which tells the cluster that fields can have aliases.
+///
 /// To derive the schema from the row's type, add `schemars` as a development dependency, and call this function from a
 /// test:
 ///
@@ -31,7 +33,11 @@ pub fn write_row_schema(package: impl AsRef<Path>, table: &str, schema: &impl Se
         let message = format!("{table:?} is not a table name: use the name that the manifest declares");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    let text = serde_json::to_string_pretty(schema)? + "\n";
+    let mut schema = serde_json::to_value(schema)?;
+    if let Some(keywords) = schema.as_object_mut() {
+        keywords.insert("x-decoder".to_owned(), "serde".into());
+    }
+    let text = serde_json::to_string_pretty(&schema)? + "\n";
     let directory = package.as_ref().join("schemas/tables");
     let path = directory.join(format!("{table}.json"));
     fs::create_dir_all(directory)

@@ -18,6 +18,13 @@ fn fields(letters: &str) -> Layout {
     declaring(1, letters.chars().map(|it| (it.to_string(), json!({}))).collect())
 }
 
+fn with_serde(mut layout: Layout) -> Layout {
+    for schema in layout.contract.row_schemas.values_mut() {
+        *schema = RowSchema::new(schema.text().replacen('{', r#"{"x-decoder":"serde","#, 1));
+    }
+    layout
+}
+
 fn statuses(shape: u16, values: &[u8]) -> Layout {
     declaring(shape, json!({"a": {}, "b": {}, "status": {"enum": values}}))
 }
@@ -86,7 +93,8 @@ fn uncertain_comparisons_warn() {
     for (old, new, expected) in [
         (&none, &none, 0),
         (&fields("a"), &fields("ab"), 0),
-        (&fields("ab"), &fields("ac"), 1),
+        (&fields("ab"), &fields("ac"), 0),
+        (&with_serde(fields("ab")), &with_serde(fields("ac")), 1),
         (&none, &fields("a"), 1),
         (&fields("a"), &none, 1),
         (&pattern("x"), &pattern("y"), 1),
@@ -246,11 +254,19 @@ fn finalize_report_lists_dropped_fields() {
 }
 
 #[test]
+fn dropped_field_survives_an_added_field() {
+    let mut shop = deployed(&fields("a"));
+    shop.put("t", "k", json!({"a": 1}));
+    shop.upgrade(&fields("b"));
+    assert_eq!(rewrite(&mut shop, json!({"b": 2})), json!({"a": 1, "b": 2}));
+}
+
+#[test]
 fn renamed_field_is_displaced() {
     let (text, number) = (json!({"type": ["string", "null"]}), json!({"type": "number"}));
     let mut shop = deployed(&declaring(1, json!({"a/": object(json!({"old": text, "n": number}))})));
     shop.put("t", "k", json!({"a/": {"old": "x", "n": 1}}));
-    shop.upgrade(&declaring(1, json!({"a/": object(json!({"new": text}))})));
+    shop.upgrade(&with_serde(declaring(1, json!({"a/": object(json!({"new": text}))}))));
     assert_eq!(
         rewrite(&mut shop, json!({"a/": {"new": "x"}})),
         json!({"a/": {"new": "x", "n": 1}})

@@ -35,6 +35,8 @@ pub(crate) struct Schema {
     root: Option<NodeId>,
     /// The SHA-256 hash of the text.
     digest: [u8; 32],
+    /// Whether the root has `"x-decoder": "serde"`. Such a reader can have aliases that its schema does not show.
+    is_serde: bool,
 }
 
 /// A place where a document certainly does not match a schema.

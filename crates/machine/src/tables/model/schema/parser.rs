@@ -36,10 +36,13 @@ impl Schema {
             is_exclusive: false,
         };
         let (root, nodes) = parser.run(text.trim_ascii()).unzip();
+        let keywords = parser.objects.get(&text.trim_ascii().as_ptr());
+        let decoder = keywords.and_then(|it| it.get("x-decoder").copied());
         Schema {
             nodes: nodes.unwrap_or_default(),
             root,
             digest: Sha256::digest(text).into(),
+            is_serde: decoder.and_then(name).is_some_and(|it| it == "serde"),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Fields that look renamed: an object loses one field and gains another of the same type.
 //!
-//! A reader may accept the old name as an alias, and then rejects an object that has both names.
+//! A Serde reader may accept the old name as an alias, and then rejects an object that has both names.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,11 @@ use super::{Alternative, Budget, Kind, NodeId, SCHEMA_STEPS_MAX, Schema};
 
 /// An object, and the schema that it belongs to.
 type Object<'s> = (&'s Schema, &'s Alternative);
+
+/// Returns whether either version may have aliases. Otherwise, a removed field is unrelated to an added one.
+pub(super) fn may_alias(old: &Schema, new: &Schema) -> bool {
+    old.is_serde || new.is_serde
+}
 
 /// Returns the fields that only `object` declares, each with a bit set of its kinds other than null.
 fn own_fields<'s>(
@@ -43,6 +48,9 @@ pub(super) fn renames<'s>(
 
 /// Returns the old and the new name of a field, at any depth, that looks renamed.
 pub(crate) fn find_rename<'s>(old: &'s Schema, new: &'s Schema) -> Option<(&'s str, &'s str)> {
+    if !may_alias(old, new) {
+        return None;
+    }
     let (mut budget, mut visited) = (Budget(SCHEMA_STEPS_MAX), BTreeSet::new());
     let mut pending: Vec<(NodeId, NodeId)> = vec![(old.root?, new.root?)];
     while let Some(ids) = pending.pop() {

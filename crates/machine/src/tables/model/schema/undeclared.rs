@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::renames::renames;
+use super::renames::{may_alias, renames};
 use super::{ANY, Alternative, Budget, DOCUMENT_STEPS_MAX, Kind, NodeId, SCHEMA_STEPS_MAX, Schema, pointer_to};
 use crate::tables::model::remainders::equality::{DEPTH_MAX, Members, elements, is_equal, members};
 use crate::tables::model::remainders::patch::{self, Item};
@@ -76,7 +76,7 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
 ///
 /// A field is displaced if `writer` would reject it, or if the document would be too large. A changed array is displaced
 /// if it loses undeclared fields. A value that is too complex to examine is also displaced, so that nothing is lost.
-/// So is a field of one of the schemas `others` that the write appears to rename.
+/// So is a field of one of the schemas `others` that the write appears to rename, if either version uses Serde.
 pub(crate) fn preserve(
     writer: &Schema,
     others: &[&Schema],
@@ -238,6 +238,9 @@ impl<'s> Walk<'s> {
             return Some(renamed);
         }
         for other in self.others {
+            if !may_alias(other, self.schema) {
+                continue;
+            }
             let mut walk = Walk::new(other, self.budget.0);
             let mut before = walk.alternatives(&Nodes::from_iter(other.root), Kind::Object)?;
             for name in pointer.split('/').skip(1) {
