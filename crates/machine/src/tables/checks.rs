@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::batch::{Prefetched, RowBatch, next_rows};
-use super::model::schema::{Compatibility, compare};
 use crate::command::context::{CommandContext, Tables};
 use crate::log::codec::Codec;
 use crate::manifest::TableSpec;
@@ -107,10 +106,8 @@ pub(crate) fn needs_check(
     if shape_in(from) != Some(table.shape) || original.and_then(shape_in).is_some_and(|shape| shape != table.shape) {
         return true;
     }
-    schema.is_some_and(|new| {
-        let old = catalog.row_schema(name, from, &table.name);
-        old.is_none_or(|old| compare(old.parsed(), new.parsed()) != Compatibility::Compatible)
-    })
+    // Even a compatible schema can declare a name under which rows hold a reverted or dropped field of another type.
+    schema.is_some() && schema != catalog.row_schema(name, from, &table.name)
 }
 
 /// Returns whether a check waits for an operator. The target rows of a merge are incomplete until all of its moves have

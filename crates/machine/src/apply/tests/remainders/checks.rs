@@ -115,17 +115,24 @@ fn schema_violations_block_the_switch() {
         shop.step(Step::Switch);
         shop.step(Step::Finalize);
         shop.settle();
-        plan_with_schema(
-            &mut shop,
-            &Layout::new(&layout.tables, &[]),
-            &NUMBERED.replace("integer", "number"),
-        );
+        plan_with_schema(&mut shop, &Layout::new(&layout.tables, &[]), NUMBERED);
         assert_eq!(
             shop.run.blocked_by(shop.change),
             [],
-            "a compatible schema needs no scan"
+            "an unchanged schema needs no scan"
         );
     }
+}
+
+#[test]
+fn compatible_schema_is_checked() {
+    let (mut shop, layout) = (shop_at(LEVEL_MAX), Layout::new(&[table("items", 1, &[])], &[]));
+    shop.put("items", "a", json!({"n": "one"}));
+    plan_with_schema(&mut shop, &layout, r#"{"properties":{}}"#);
+    shop.step(Step::Switch);
+    shop.step(Step::Finalize);
+    plan_with_schema(&mut shop, &layout, r#"{"properties":{"n":{"type":"integer"}}}"#);
+    assert_eq!(failures(&mut shop), (1, "a".into()));
 }
 
 #[test]
