@@ -313,10 +313,14 @@ impl Comparison<'_> {
 
     fn objects(&mut self, written: &Alternative, read: &Alternative) -> Option<Compatibility> {
         let mut result = Compatible;
-        if let Some(name) = read.required.difference(&written.required).next() {
-            result = incompatible(reason::MISSING)
-                .inside(name)
-                .certain_if(written.undecidable.is_empty());
+        for name in read.required.difference(&written.required) {
+            // A schema describes what its version reads. That version may always write a field that has a default.
+            let has_default = written
+                .fields
+                .get(name)
+                .is_some_and(|id| self.writer.nodes[*id].has_default);
+            let is_certain = written.undecidable.is_empty() && !has_default;
+            result.include(incompatible(reason::MISSING).inside(name).certain_if(is_certain));
         }
         // With constraints on its keys, a map may be unable to have a particular entry.
         let keys = &self.writer.nodes[written.names];

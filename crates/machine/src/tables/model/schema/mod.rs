@@ -69,6 +69,7 @@ struct Node {
     /// Whether the union comes from `oneOf`, which can reject a value that matches several alternatives.
     is_exclusive: bool,
     is_free_form: bool,
+    has_default: bool,
 }
 
 impl Node {

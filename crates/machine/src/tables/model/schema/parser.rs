@@ -103,13 +103,15 @@ impl<'t> Parser<'t> {
         let mut nodes = Vec::<Node>::new();
         while let Some(sources) = self.sets.get(nodes.len()).cloned() {
             self.is_exclusive = false;
-            let mut alternatives = Vec::new();
+            let (mut alternatives, mut has_default) = (Vec::new(), false);
             for parts in self.intersection(vec![Vec::new()], sources, 0)? {
                 self.add_alternatives(&parts, &mut alternatives)?;
+                has_default |= parts.iter().any(|part| part.get("default").is_some());
             }
             nodes.push(Node {
                 is_free_form: nodes.first().is_none_or(|any| *any.alternatives == *alternatives),
                 is_exclusive: self.is_exclusive,
+                has_default,
                 alternatives: alternatives.into(),
             });
         }

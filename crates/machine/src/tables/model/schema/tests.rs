@@ -136,6 +136,18 @@ fn unsupported_keywords_are_undecidable() {
 }
 
 #[test]
+fn added_default_is_undecidable() {
+    let (text, defaulted) = (of("string"), with(of("string"), "default", "x"));
+    let required = object(json!({"a": text, "b": text}));
+    widens(required.clone(), object(json!({"a?": defaulted, "b": text})), "/a?");
+    widens(
+        required,
+        object(json!({"a?": defaulted, "b?": text})),
+        "/b: required field is missing",
+    );
+}
+
+#[test]
 fn removed_payload_field_is_reported() {
     let [more, fewer] = [json!({"a?": {}}), json!({})].map(|it| parse(&array(object(it))));
     assert_eq!(outcome(compare_payloads(&more, &fewer)), "/*/a: field would be ignored");
