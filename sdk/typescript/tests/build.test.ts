@@ -17,12 +17,12 @@ for (const name of ["esbuild", "zod"])
 after(() => rmSync(project, { recursive: true }));
 
 /** Builds an application from one line of code, which is line 2 of its file, and the fields of its declaration. */
-function build(code: string, fields = ""): Map<string, string> {
+function build(code: string, fields = "", warn?: (message: string) => void): Map<string, string> {
   const imports =
     'import { application, chain, command, config, resultHandler, s, stream, table } from "seachange-sdk";';
   const declaration = `export default application({ name: "a", version: 3, ${fields} });`;
   writeFileSync(join(project, "app.ts"), [imports, code, declaration].join("\n"));
-  return generateFiles(buildModule(project, "app.ts").description);
+  return generateFiles(buildModule(project, "app.ts").description, warn);
 }
 
 function fails(code: string, fields: string, message: RegExp): void {
@@ -111,6 +111,17 @@ test("row schema describes stored rows", () => {
     properties: { name: { type: "string" }, n: { type: "number", default: 1 } },
     required: ["name"],
   });
+});
+
+test("oversized row schemas are omitted with a warning", () => {
+  const warnings: string[] = [];
+  const files = build(
+    'const sized = (kib, n) => table(`t${n}`, s.string().describe("x".repeat(kib << 10)));',
+    "tables: [64, 60, 60, 8, 7].map(sized)",
+    (message) => warnings.push(message),
+  );
+  assert.deepEqual(files.get("manifest.toml")?.match(/t\d\.json/g), ["t1.json", "t2.json", "t4.json"]);
+  assert.match(warnings.join("\n"), /^.* t0 .* 64 KiB.*\n.* t3 .* 128 KiB.*$/);
 });
 
 test("free-form and inexpressible rows have no schema", () => {

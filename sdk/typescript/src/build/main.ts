@@ -14,7 +14,7 @@ function build(entry = DEFAULT_ENTRY, directory = "."): void {
     );
   }
   const { module, description, log, stateBytes, licenses } = buildModule(".", entry);
-  const files = generateFiles(description);
+  const files = generateFiles(description, (message) => console.warn(`Warning: ${message}`));
   for (const line of log) console.log(line);
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, `${description.name}.wasm`), module);

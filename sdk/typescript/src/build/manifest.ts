@@ -10,8 +10,11 @@ export const GENERATED = "# Generated from the application's declarations. The n
 
 /** The size of the largest schema file that the CLI reads. */
 const SCHEMA_BYTES_MAX = 64 << 10;
+/** The node's limit on the total size of a version's row schemas, without whitespace. */
+const ROW_SCHEMAS_BYTES_MAX = 128 << 10;
 
 type Commands = Description["commands"];
+type Warn = (message: string) => void;
 
 function unless<T>(isDefault: boolean, value: T): T | undefined {
   return isDefault ? undefined : value;
@@ -74,22 +77,37 @@ function commandSection(name: string, versions: Commands, files: Map<string, str
   };
 }
 
-/** Adds a table's schema to `files`, and returns its path. Omits a schema that accepts any row, or is too large. */
-function addRowSchema(table: string, schema: JsonSchema, files: Map<string, string>): string | undefined {
-  const [path, text] = [`schemas/tables/${table}.json`, `${stringifyJson(schema, 2)}\n`];
-  const isFreeForm = Object.keys(schema).every((keyword) => keyword === "description");
-  if (isFreeForm || Buffer.byteLength(text) > SCHEMA_BYTES_MAX) return undefined;
-  files.set(path, text);
-  return path;
+/** Adds the tables' schemas to `files`, and returns their paths by table. Omits free-form and oversized schemas. */
+function addRowSchemas(app: Description, files: Map<string, string>, warn?: Warn): Map<string, string> {
+  const paths = new Map<string, string>();
+  let total = 0;
+  for (const { name, schema, describesRows } of app.tables) {
+    if (!describesRows || Object.keys(schema).every((keyword) => keyword === "description")) continue;
+    const [path, text] = [`schemas/tables/${name}.json`, `${stringifyJson(schema, 2)}\n`];
+    const bytes = Buffer.byteLength(stringifyJson(schema));
+    const omit = (reason: string) =>
+      warn?.(`The schema of table ${name} is omitted, because ${reason}. Shorten it so that upgrades can check it.`);
+    if (Buffer.byteLength(text) > SCHEMA_BYTES_MAX) {
+      omit(`its file would exceed ${SCHEMA_BYTES_MAX >> 10} KiB`);
+    } else if (total + bytes > ROW_SCHEMAS_BYTES_MAX) {
+      omit(`the row schemas would total more than ${ROW_SCHEMAS_BYTES_MAX >> 10} KiB`);
+    } else {
+      total += bytes;
+      files.set(path, text);
+      paths.set(name, path);
+    }
+  }
+  return paths;
 }
 
-function manifest(app: Description, files: Map<string, string>): string {
-  const tables = app.tables.map(({ name, shape, converts, chain, schema, describesRows, indexes }) => ({
+function manifest(app: Description, files: Map<string, string>, warn?: Warn): string {
+  const schemas = addRowSchemas(app, files, warn);
+  const tables = app.tables.map(({ name, shape, converts, chain, indexes }) => ({
     name,
     shape: unless(shape === 1, shape),
     converts: unless(converts.length === 0, converts),
     chain: unless(chain.length === 0, chain),
-    schema: describesRows ? addRowSchema(name, schema, files) : undefined,
+    schema: schemas.get(name),
     indexes: new Sections(Object.entries(indexes).map(([name, index]) => ({ name, ...index }))),
   }));
   const streams = app.streams.map(({ name, eventVersion, downcasts = [] }) => {
@@ -139,10 +157,10 @@ function clientSchemas(app: Description): object {
 }
 
 /** Returns the manifest and the schema files, by relative path. Throws a `BuildError` if a declaration is invalid. */
-export function generateFiles(app: Description): Map<string, string> {
+export function generateFiles(app: Description, warn?: Warn): Map<string, string> {
   check(app);
   const files = new Map<string, string>();
   files.set("client-schemas.json", `${stringifyJson(clientSchemas(app), 2)}\n`);
-  files.set("manifest.toml", GENERATED + manifest(app, files));
+  files.set("manifest.toml", GENERATED + manifest(app, files, warn));
   return files;
 }
