@@ -98,6 +98,9 @@ pub const INDEXED_ELEMENTS_BYTES_MAX: usize = 512 << 10;
 pub const CONTRACT_BYTES_MAX: usize = 64 << 10;
 /// The maximum total size of a version's row schemas, which do not count towards [`CONTRACT_BYTES_MAX`].
 pub const ROW_SCHEMAS_BYTES_MAX: usize = 128 << 10;
+/// The total size of the catalog's row schemas above which a plan cannot add any. The catalog is one row, which must
+/// fit into a block of a snapshot.
+pub const CATALOG_ROW_SCHEMAS_BYTES_MAX: usize = 8 << 20;
 /// The maximum length of the chain of upcasts that converts a command to an accepted version.
 pub const UPCASTS_MAX: usize = 8;
 /// The maximum number of timers that one entry runs. Further due timers run in the next entry.

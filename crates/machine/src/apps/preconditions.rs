@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use super::breaks::{broken_events, dropped_commands};
 use super::{replacement, row_schemas};
 use crate::manifest::TableSpec;
+use crate::tables::model::remainders::Contents;
 use crate::tables::model::schema::{Compatibility, Schema, compare_payloads};
 use crate::tables::moves;
 use crate::{
     ApplicationVersion, Break, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected,
-    Feature, Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade,
-    limits, refused,
+    Feature, Manifest, MeterNumber, PlanApplication, RehearsalPlan, RowSchema, Safeguards, Shape, Stage, TRANSFORM,
+    Upgrade, limits, refused,
 };
 
 /// The newest version of the fuel metering rules that every level 1 binary supports.
@@ -355,6 +356,38 @@ fn check_wildcards(catalog: &Catalog, name: &str, indexes: &[crate::TableIndex])
     }
 }
 
+fn schema_bytes<'s>(schemas: impl IntoIterator<Item = &'s RowSchema>) -> usize {
+    schemas.into_iter().map(|schema| schema.text().len()).sum()
+}
+
+/// Checks that the catalog has capacity for the contract's row schemas.
+fn check_row_schema_total(catalog: &Catalog, manifest: &Manifest, contract: &Contract) -> Result<(), Decision> {
+    let bytes_of = |contract: &Contract| schema_bytes(contract.row_schemas.values());
+    let replaced = catalog
+        .contract(&manifest.application, manifest.version)
+        .map_or(0, bytes_of);
+    let added = bytes_of(contract).saturating_sub(replaced);
+    if added == 0 {
+        return Ok(());
+    }
+    let contracts = catalog.contracts.values().flat_map(|versions| versions.values());
+    let mut total = added + contracts.map(bytes_of).sum::<usize>();
+    for store in catalog.remainders.values().flatten() {
+        if let Contents::Fields { schema, superseded, .. } = &store.contents {
+            total += schema.text().len() + schema_bytes(superseded);
+        }
+    }
+    if total <= limits::CATALOG_ROW_SCHEMAS_BYTES_MAX {
+        return Ok(());
+    }
+    let reason = format!(
+        "the row schemas of all applications and their versions would total {total} bytes, which exceeds the cluster's \
+         limit of {} bytes: shorten or omit this version's row schemas, or remove an unused application",
+        limits::CATALOG_ROW_SCHEMAS_BYTES_MAX
+    );
+    Err(refused("manifest_invalid", reason))
+}
+
 /// Checks that the contract is consistent with the manifest and the level, and that the transform application is
 /// installed if it is needed.
 fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
@@ -381,6 +414,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         return Err(refused("level_too_low", reason));
     }
     check_wildcards(catalog, &plan.manifest.application, &contract.indexes)?;
+    check_row_schema_total(catalog, &plan.manifest, contract)?;
     let runs = |version: &ApplicationVersion| version.manifest.queries.iter().any(|query| query == TRANSFORM);
     if contract.programs().next().is_some() && !catalog.active_version(TRANSFORM).is_some_and(runs) {
         let reason = format!(

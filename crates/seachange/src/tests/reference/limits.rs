@@ -86,6 +86,7 @@ fn limits_page_matches_constants() {
             format!("{items}, {}", size(limits::CONTRACT_BYTES_MAX)),
         ),
         ("row schemas of a manifest", size(limits::ROW_SCHEMAS_BYTES_MAX)),
+        ("row schemas of a cluster", size(limits::CATALOG_ROW_SCHEMAS_BYTES_MAX)),
         (
             "upcasts in one chain, downcasts of one stream",
             format!("{} each", limits::UPCASTS_MAX),

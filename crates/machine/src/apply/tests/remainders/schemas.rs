@@ -174,6 +174,21 @@ fn schemas_have_their_own_limit() {
 }
 
 #[test]
+fn catalog_limits_all_row_schemas() {
+    let layout = fields("a");
+    let mut shop = deployed(&layout);
+    let rest = limits::CATALOG_ROW_SCHEMAS_BYTES_MAX - 2 * layout.contract.row_schemas["t"].text().len();
+    let other = Contract {
+        row_schemas: [("t".into(), RowSchema::new(" ".repeat(rest)))].into(),
+        ..Contract::default()
+    };
+    let contracts = &mut shop.run.machine.catalog_mut().contracts;
+    contracts.insert("other".into(), [(Version(1), other)].into());
+    assert_rejected(&shop.try_plan(&fields("ab")), "manifest_invalid", "all applications");
+    shop.plan(&layout);
+}
+
+#[test]
 fn reverted_fields_outlive_dropped_fields() {
     let mut shop = reverted();
     shop.deploy(&fields("ab"));
