@@ -349,7 +349,7 @@ impl Shop {
         }
     }
 
-    /// Returns the values that are retained for a purpose, each as `KEY/POINTER=VALUE`.
+    /// Returns the sorted values that are retained for a purpose, each as `KEY/POINTER=VALUE`.
     fn retained(&self, purpose: Purpose) -> Vec<String> {
         let stores = self.page(crate::remainders::Request::Summary).stores.into_iter();
         let pages = stores.filter(|it| it.purpose == purpose).map(|summary| {
@@ -358,7 +358,9 @@ impl Shop {
             assert_eq!(page.examined, summary.totals.records);
             page
         });
-        pages.flat_map(describe).collect()
+        let mut values: Vec<_> = pages.flat_map(describe).collect();
+        values.sort();
+        values
     }
 
     fn dropped(&self, table: &str) -> Vec<String> {

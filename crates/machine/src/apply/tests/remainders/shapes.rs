@@ -184,6 +184,12 @@ fn reverted_values_follow_a_moved_row() {
         shop.retained(Purpose::Displaced),
         [r#"a/currency="JPY""#, r#"a/status="screening""#]
     );
+    let store = shop.page(crate::remainders::Request::Summary).stores[0].store;
+    let (after, limit) = (Bytes::new(), 1);
+    let cursor = shop
+        .page(crate::remainders::Request::Values { store, after, limit })
+        .next;
+    assert!(!String::from_utf8_lossy(&cursor.unwrap()).contains("orders"));
     shop.put("sales", "a", Value::Null);
     assert!(!shop.stores_text("JPY"));
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::patch::Item;
 use crate::log::codec::Codec;
 use crate::state::system::decode;
-use crate::{Shape, StateError, StateRead, TableId, TimeMs, Version, record};
+use crate::{Digest, Shape, StateError, StateRead, TableId, TimeMs, Version, record};
 
 /// The key of the store's [`Totals`].
 pub(crate) const TOTALS: &[u8] = &[0];
@@ -165,9 +165,13 @@ impl Displaced {
         [&[RECORD], &length.to_be_bytes()[..], row].concat()
     }
 
+    /// Returns the key of the record. The origin is hashed, because the key serves as a cursor for callers who may not
+    /// read that table.
     pub(crate) fn key(&self, row: &[u8]) -> Vec<u8> {
         let (table, pointer) = (self.table.as_bytes(), self.item.pointer.as_bytes());
-        [&Displaced::prefix(row), table, pointer].concat()
+        let mut key = Displaced::prefix(row);
+        key.extend(Digest::of(&[table, pointer].concat()).0);
+        key
     }
 
     /// Extracts the row's key from the key of a record.
