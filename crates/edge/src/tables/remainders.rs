@@ -9,7 +9,7 @@ use client::wire::{
     RemainderValue, RemaindersPurged, Verdict,
 };
 use machine::limits::NAME_BYTES_MAX;
-use machine::remainders::{self, Page, PurgeRemainders, Purpose, Summary, Value};
+use machine::remainders::{self, Contents, Page, PurgeRemainders, Purpose, Store, Summary, Value};
 use machine::{Action, Body, Caller, Consistency, Index, Read, ReadValue, Right, TableId};
 
 use crate::codes::{self, ApiError};
@@ -78,7 +78,9 @@ pub(crate) async fn values(
         let detail = format!("{application} has no table {table:?}, and no remainders of such a table");
         return Err(ApiError::new(Code::UnknownTable, detail));
     }
-    stores.retain(|store| store.store >= position.table);
+    let caller = principal_of(&headers).caller;
+    let may_read = |table: &str| catalog.allows(caller.as_ref(), &Action::within(Right::Read, &application, table));
+    stores.retain(|it| it.store >= position.table && may_list(catalog.stores(&application), it.store, may_read));
     let mut response = RemainderPage::default();
     response.index = index.0;
     let Some(&Summary { store, purpose, .. }) = stores.first() else {
@@ -86,14 +88,7 @@ pub(crate) async fn values(
     };
     let after = position.key_in(store);
     let (index, page) = read(&api, &application, remainders::Request::Values { store, after, limit }).await?;
-    let caller = principal_of(&headers).caller;
-    let may_read = |value: &Value| {
-        catalog.allows(
-            caller.as_ref(),
-            &Action::within(Right::Read, &application, &value.table),
-        )
-    };
-    let readable = page.values.into_iter().filter(may_read);
+    let readable = page.values.into_iter().filter(|value| may_read(&value.table));
     response.index = index.0;
     response.values = readable.map(|value| show_value(value, purpose)).collect();
     response.next = match page.next {
@@ -101,6 +96,15 @@ pub(crate) async fn values(
         None => stores.get(1).map(|next| Position::cursor(next.store, &[])),
     };
     Ok(Json(response))
+}
+
+/// Returns whether a reader of a store's table may list the store. The cursors of a move's store contain source keys.
+fn may_list(stores: &[Store], id: TableId, may_read: impl Fn(&str) -> bool) -> bool {
+    let store = stores.iter().find(|store| store.id == id);
+    store.is_some_and(|store| match &store.contents {
+        Contents::Moved { moves, .. } => moves.moves.iter().all(|one| may_read(&one.spec.from)),
+        Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => true,
+    })
 }
 
 /// Purge remainders
@@ -266,5 +270,65 @@ fn purpose_name(purpose: Purpose) -> &'static str {
         Purpose::Previous => "previous",
         Purpose::Reverted => "reverted",
         Purpose::Displaced => "displaced",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{ChangeId, Direction, RunningMoves, Shape, StoredMove, TableMove, TimeMs, Version};
+
+    use super::*;
+
+    fn move_from(table: &str) -> StoredMove {
+        StoredMove {
+            spec: TableMove {
+                from: table.into(),
+                to: "users".into(),
+                since: Version(2),
+                forward: Direction::default(),
+                back: Direction::default(),
+            },
+            from: TableId(1),
+            from_shape: Shape(1),
+            to: TableId(2),
+            to_shape: Shape(1),
+            is_converted: false,
+            is_linked: true,
+            reached: Bytes::new(),
+            scanned: 0,
+            since: TimeMs(0),
+            done: None,
+            clashes: 0,
+            failed: 0,
+            samples: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn listing_requires_every_source_table() {
+        let moves = RunningMoves {
+            change: ChangeId(1),
+            to: Version(2),
+            moves: vec![move_from("users"), move_from("codes")],
+            links: TableId(3),
+            switched: true,
+            approved: false,
+            paused: false,
+            rate: 1,
+        };
+        let (id, target, restored) = (TableId(4), None, Bytes::new());
+        let stores = [Store {
+            id,
+            table: "users".into(),
+            version: Version(2),
+            contents: Contents::Moved {
+                moves,
+                target,
+                restored,
+            },
+        }];
+        assert!(may_list(&stores, id, |_| true));
+        assert!(!may_list(&stores, id, |table| table == "users"));
+        assert!(!may_list(&[], id, |_| true));
     }
 }
