@@ -56,6 +56,7 @@ pub(crate) async fn revert(
     preview.version = upgrade.from.unwrap_or_default().0;
     preview.warnings = catalog.untracked_split_warnings(id);
     preview.warnings.extend(loss_warning(&catalog, id));
+    preview.warnings.extend(call_warning(&api, &catalog, upgrade));
     if let Some(rows) = catalog.partial_rows(id) {
         let problem = format!("the revert would restore partial documents: {rows}");
         if catalog.revert_needs_approval(id) {
@@ -67,6 +68,23 @@ pub(crate) async fn revert(
         }
     }
     Ok(Json(preview))
+}
+
+/// Returns a warning if the version that a revert restores cannot receive the results of existing calls.
+fn call_warning(api: &Api, catalog: &Catalog, upgrade: &Upgrade) -> Option<String> {
+    let (name, version) = (&upgrade.application, upgrade.from?);
+    let manifest = &catalog.applications.get(name)?.versions.get(&version)?.manifest;
+    let calls = api.cluster.call_overview().state;
+    calls.obstacle(catalog, manifest, catalog.contract(name, version))?;
+    let unsent = if catalog.has(Feature::HeldCalls) {
+        "held"
+    } else {
+        "still sent"
+    };
+    Some(format!(
+        "version {version} cannot receive the results of some existing calls. Pending calls are {unsent}, and results \
+         wait for a version that accepts them (seachange call list {name})"
+    ))
 }
 
 /// Check the finalization of an application upgrade

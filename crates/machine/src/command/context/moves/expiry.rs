@@ -10,7 +10,8 @@ use crate::tables::model::remainders::rows::Source;
 use crate::{Misuse, RowViolation, TableId, TimeMs};
 
 /// This text is stored in replicated state.
-const CONFLICT: &str = "its parts have different expiry times, and an approval gives the merged row the latest of them";
+const CONFLICT: &str =
+    "its parts have different expiry times; if approved, it is not skipped, and gets the latest time";
 
 impl<'a> CommandContext<'a> {
     pub(super) fn expiry_of(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
