@@ -320,6 +320,8 @@ impl Compiler {
     pub fn cargo(&self, root: &Path) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.current_dir(root).args(self.arguments).env_remove("RUSTFLAGS");
+        // Incremental compilation changes the generated code.
+        command.env("CARGO_INCREMENTAL", "0");
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         command
     }
