@@ -143,10 +143,10 @@ fn moves_into(moving: &RunningMoves, table: TableId) -> RunningMoves {
 
 /// Returns what identifies a target table's layout. It excludes the programs and `since`, so that a corrected version
 /// finds the values of the version that it replaces.
-fn layout(moving: &RunningMoves) -> BTreeMap<TableId, (&str, Shape)> {
+fn layout(moving: &RunningMoves) -> BTreeMap<TableId, (&str, Shape, bool)> {
     let moves = moving.moves.iter();
     moves
-        .map(|one| (one.from, (one.spec.to.as_str(), one.to_shape)))
+        .map(|one| (one.from, (one.spec.to.as_str(), one.to_shape, one.is_main_part())))
         .collect()
 }
 

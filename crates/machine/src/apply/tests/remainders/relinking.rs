@@ -285,3 +285,15 @@ fn part_without_a_key_blocks() {
     shop.plan(&mistyped);
     assert_ne!(shop.blockers(), []);
 }
+
+#[test]
+fn deleted_part_hides_no_row_of_another_layout() {
+    let mut shop = shop(&["users"]);
+    shop.put("users", "1", json!({"name": "a", "code": "c"}));
+    shop.upgrade(&split());
+    shop.put("users", "1", Value::Null);
+    shop.step(Step::Approve);
+    shop.revert();
+    shop.upgrade(&layout(&["users"], &[part("users", "users", pick("/code"))]));
+    assert_eq!(shop.rows("users"), json!({"1": {"code": "c"}}));
+}

@@ -255,7 +255,7 @@ impl<'a> CommandContext<'a> {
         };
         if let Some(group) = self.source_group(directed, key)? {
             // An absent part was deleted, but an absent whole row must be in another table.
-            return Ok(!group.is_absent() || !directed.stored_move().spec.is_whole());
+            return Ok(!group.is_absent() || directed.moving.is_part(directed.number));
         }
         Ok(self.target_key(directed, key, &document)?.is_some()
             && self.moved_document(directed, key, Some(document), None)?.is_some())
