@@ -100,7 +100,8 @@ async fn revert_of_unchecked_split_warns() {
     let change = split_with_partial_row(&line, 4);
     line.ok(&["change", "approve", &change]);
     let tracked = line.run(&["change", "revert", &change]);
-    assert_eq!((tracked.code, tracked.err.as_str()), (0, ""));
+    let warnings = ["partial documents", "below level 4"].map(|it| tracked.err.contains(it));
+    assert_eq!((tracked.code, warnings), (0, [false, true]), "{tracked:?}");
     cluster.stop().await;
 }
 
