@@ -1,6 +1,6 @@
 //! `POST /v1/changes/{change}/revert/dry-run` and `…/finalize/dry-run`
 //!
-//! These are separate routes, because a released node would ignore a parameter and perform the step.
+//! Each dry run has its own route, because a released node would ignore a parameter and perform the step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Markers for the tables in which one version declares fields that another does not.
 //!
-//! These fields stay in their rows. Only writes to a marked table pay for preserving them. A marker has a copy of its
+//! The fields stay in their rows. Only writes to a marked table pay for preserving them. A marker has a copy of its
 //! schema, because its version can be archived.
 
 use super::{Contents, Store, stores};

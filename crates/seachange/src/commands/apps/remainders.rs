@@ -134,7 +134,7 @@ pub(super) fn field_name(pointer: &str) -> &str {
     if pointer.is_empty() { "(whole row)" } else { pointer }
 }
 
-/// Returns the line of `app show` that counts the remainders. It is empty if there are none, or if the node cannot tell.
+/// Returns the line of `app show` that counts the remainders. It is empty if the count is zero or unavailable.
 pub(super) async fn describe_application(admin: &Admin, app: &str, environment: &Environment) -> String {
     let summaries = match timeout(environment, SUMMARY_TIME_MAX, admin.remainders(app)).await {
         Ok(Ok(list)) if !list.remainders.is_empty() => list.remainders,

@@ -66,7 +66,7 @@ async fn has_deadline(admin: &Admin, change: &ChangeRecord, options: &PlanOption
         return Ok(true);
     };
     let Some(deadline_ms) = change.confirm_by_ms else {
-        // Events of level 1 have no code of their own.
+        // Events of level 1 have no dedicated code.
         let is_confirmation = |event: &ChangeEvent| event.code == "confirmed" || event.what.starts_with("confirmed");
         return Ok(change.history.iter().any(is_confirmation));
     };

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Returns a shop whose programs each return the document's field of their own name.
+/// Returns a shop in which each program returns the field that has the program's name.
 pub(super) fn shop(tables: &[&str]) -> Shop {
     let program = Rc::new(|name: &str, input: Value| input["document"][name].clone());
     Shop::new(LEVEL_MAX, &layout(tables, &[]).tables, Rc::new(|_, _, _| None), program)

@@ -113,7 +113,7 @@ impl Fields {
 struct Entity {
     whole: Fields,
     parts: [Fields; 2],
-    /// Whether the old version has created each part since the last switch, under a key of its own.
+    /// Whether the old version has created each part since the last switch, under a separate key.
     is_unlinked: [bool; 2],
 }
 
@@ -165,7 +165,7 @@ fn check(plan: Plan, operations: &[Operation]) -> Result<(), TestCaseError> {
         match *operation {
             Operation::Command(writes) => shop.write(command(plan, is_new, &mut entities, writes)),
             Operation::Advance if is_new => {
-                // Partial rows need an approval, which is refused if there are none.
+                // Partial rows need an approval, which is refused if no row is partial.
                 shop.run.step(shop.change, Step::Approve);
                 shop.step(Step::Revert);
                 is_new = false;

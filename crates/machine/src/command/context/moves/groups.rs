@@ -173,7 +173,7 @@ impl<'a> CommandContext<'a> {
         Ok(derived)
     }
 
-    /// Returns the key that a move computes for a source row. Returns `None` if there is none, or if a program fails.
+    /// Returns the key that a move computes for a source row. Returns `None` if it is null, or if a program fails.
     pub(super) fn derived_key(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
         if directed.direction().key.is_none() {
             return Ok(Some(Bytes::copy_from_slice(key)));

@@ -1,5 +1,5 @@
 //! Maintenance of remainders within a command. Every write to an application's row goes through
-//! [`CommandContext::write_row`]. The resulting writes have a size limit of their own.
+//! [`CommandContext::write_row`]. The resulting writes have a separate size limit.
 
 mod displaced;
 mod schemas;

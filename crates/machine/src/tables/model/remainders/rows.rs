@@ -86,7 +86,7 @@ pub(crate) struct Group {
     pub(crate) key: Bytes,
     /// Whether the key program computes another key.
     pub(crate) is_pinned: bool,
-    /// The source rows, which need not exist. There are none if the row has no key in the source tables.
+    /// The source rows, which need not exist. Empty if the row has no key in the source tables.
     pub(crate) sources: Vec<Source>,
     pub(crate) items: Vec<Item>,
     pub(crate) expiry: Option<Expiry>,

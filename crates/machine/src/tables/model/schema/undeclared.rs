@@ -17,7 +17,7 @@ const ITEMS_MAX: usize = 16_384;
 /// The length of a displaced value's pointer above which the whole document is displaced instead.
 const POINTER_BYTES_MAX: usize = 1024;
 
-/// The nodes that can describe one place in a document. There are none for an undeclared field.
+/// The nodes that can describe one place in a document. Empty for an undeclared field.
 type Nodes = BTreeSet<NodeId>;
 
 /// Returns whether `one` declares a field, at any depth, that `other` does not. Returns `true` if that is undecidable.
@@ -161,7 +161,7 @@ impl<'s> Walk<'s> {
         Some(nodes.flat_map(|node| node.of_kind(kind)).collect())
     }
 
-    /// Returns the alternatives that describe the children of a value. There are none if it is scalar or free-form.
+    /// Returns the alternatives that describe the children of a value. Empty if it is scalar or free-form.
     fn containers(&mut self, nodes: &Nodes, value: &[u8]) -> Option<Vec<&'s Alternative>> {
         self.budget.scan(value)?;
         match Kind::of(value) {
