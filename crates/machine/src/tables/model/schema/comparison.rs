@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use self::Compatibility::{Compatible, Incompatible, Undecidable};
-use super::{ANY, Alternative, Budget, Kind, Node, NodeId, SCHEMA_STEPS_MAX, Schema, pointer_to, reason};
+use super::overlap::{is_same, is_unique};
+use super::{ANY, Alternative, Budget, CONTEXTUAL, Kind, Node, NodeId, SCHEMA_STEPS_MAX, Schema, pointer_to, reason};
 use crate::tables::model::json;
 use crate::tables::model::remainders::equality::{DEPTH_MAX, is_equal};
 
@@ -98,8 +99,7 @@ impl Comparison<'_> {
     fn nodes(&mut self, written: NodeId, read: NodeId) -> Option<Compatibility> {
         self.budget.spend(1)?;
         let pair = (written, read);
-        let (written, read) = (&self.writer.nodes[written], &self.reader.nodes[read]);
-        if read.is_free_form {
+        if self.reader.nodes[read].is_free_form {
             return Some(Compatible);
         }
         if !self.results.contains_key(&pair) {
@@ -126,9 +126,10 @@ impl Comparison<'_> {
         Some(result.clone())
     }
 
-    fn unions(&mut self, written: &Node, read: &Node) -> Option<Compatibility> {
-        let is_exclusive =
-            read.is_exclusive && !(written.is_exclusive && written.alternatives.len() == read.alternatives.len());
+    fn unions(&mut self, written_id: NodeId, read_id: NodeId) -> Option<Compatibility> {
+        let (written, read) = (&self.writer.nodes[written_id], &self.reader.nodes[read_id]);
+        self.budget.spend(written.branches.len() + read.branches.len())?;
+        let (is_exclusive, mut is_unchanged) = (read.is_exclusive(), None);
         let mut result = Compatible;
         for alternative in &written.alternatives {
             self.budget.spend(1 + alternative.undecidable.len())?;
@@ -139,11 +140,20 @@ impl Comparison<'_> {
                     "pattern" | "format" | "multipleOf" | "uniqueItems" | "minProperties"
                 )
             };
-            let is_certain = alternative.undecidable.iter().all(|(keyword, _)| is_local(keyword));
-            result.include(
-                self.alternative(alternative, read, is_exclusive)?
-                    .certain_if(is_certain),
-            );
+            let mut is_certain = alternative.undecidable.iter().all(|(keyword, _)| is_local(keyword));
+            let mut found = self.alternative(alternative, read, is_exclusive)?;
+            // An unchanged `oneOf` rejects only values that the writer does not produce.
+            if is_exclusive && matches!(found, Undecidable { .. }) {
+                is_unchanged = is_unchanged
+                    .or_else(|| is_same((self.writer, written_id), (self.reader, read_id), &mut self.budget));
+                if is_unchanged? {
+                    found = self.alternative(alternative, read, false)?;
+                }
+            }
+            if matches!(found, Incompatible { .. }) && !matches!(result, Incompatible { .. }) {
+                is_certain &= is_unique(self.writer, written, alternative, &mut self.budget)?;
+            }
+            result.include(found.certain_if(is_certain));
         }
         // A free-form writer says nothing about its values, like a missing schema.
         Some(result.certain_if(!written.is_free_form))
@@ -265,19 +275,23 @@ impl Comparison<'_> {
                     .and(self.budget.scan(other))?;
                 is_shared |= keyword == other_keyword && is_equal(Some(value), Some(other));
             }
-            // Identical local references can have different targets.
+            // Identical references can have different targets. Even an absolute one can refer to an embedded `$id`.
             let has_reference = || {
-                String::from_utf8_lossy(value).contains("\"$ref\"")
-                    || (keyword.starts_with('$') && value.starts_with(b"\"#"))
+                let value = String::from_utf8_lossy(value);
+                ["$ref", "$dynamicRef", "$recursiveRef"]
+                    .iter()
+                    .any(|it| keyword == it || value.contains(&format!("\"{it}\"")))
             };
             // The meaning of these keywords depends on the declarations beside them.
-            let is_contextual = keyword.starts_with("unevaluated") || keyword == "additionalProperties";
-            let has_more = || {
-                written.prefix.len() > read.prefix.len()
-                    || written.fields.keys().any(|it| !read.fields.contains_key(it))
+            let is_contextual = || match keyword.as_str() {
+                "unevaluatedProperties" => {
+                    written.fields.keys().any(|it| !read.fields.contains_key(it))
+                        || written.undecidable.iter().any(|(it, _)| it == CONTEXTUAL)
+                }
+                other => other == "unevaluatedItems" || other == CONTEXTUAL,
             };
             self.budget.spend(written.fields.len())?;
-            if !is_shared || has_reference() || (is_contextual && has_more()) {
+            if !is_shared || has_reference() || is_contextual() {
                 return Some(UNDECIDABLE);
             }
         }
@@ -313,6 +327,9 @@ impl Comparison<'_> {
 
     fn objects(&mut self, written: &Alternative, read: &Alternative) -> Option<Compatibility> {
         let mut result = Compatible;
+        let names = &self.reader.nodes[read.names];
+        self.budget.spend(names.branches.len())?;
+        let is_exclusive = names.is_exclusive();
         for name in read.required.difference(&written.required) {
             // A schema describes what its version reads. That version may always write a field that has a default.
             let has_default = written
@@ -342,12 +359,7 @@ impl Comparison<'_> {
                     kind: Kind::String,
                     ..Alternative::default()
                 };
-                field.include(self.scalar(
-                    &key,
-                    json::quoted(name).as_bytes(),
-                    &self.reader.nodes[read.names],
-                    false,
-                )?);
+                field.include(self.scalar(&key, json::quoted(name).as_bytes(), names, is_exclusive)?);
             }
             result.include(
                 field
@@ -358,8 +370,8 @@ impl Comparison<'_> {
         if written.is_map {
             let mut entry = self.nodes(written.rest, read.rest)?;
             for key in keys.of_kind(Kind::String) {
-                let names = self.alternative(key, &self.reader.nodes[read.names], false)?;
-                entry.include(names.certain_if(written.undecidable.is_empty()));
+                let found = self.alternative(key, names, is_exclusive)?;
+                entry.include(found.certain_if(written.undecidable.is_empty()));
             }
             if self.reports_ignored && !read.is_map {
                 entry.include(incompatible(reason::IGNORED).certain_if(written.rest != ANY));

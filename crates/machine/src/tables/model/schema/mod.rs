@@ -5,6 +5,7 @@
 
 mod comparison;
 mod numbers;
+mod overlap;
 mod parser;
 mod renames;
 #[cfg(test)]
@@ -58,6 +59,9 @@ mod reason {
     pub(super) const IGNORED: &str = "field would be ignored";
 }
 
+/// An entry of `Alternative::undecidable` for a keyword that can have another meaning in another schema.
+const CONTEXTUAL: &str = "$contextual";
+
 type NodeId = usize;
 
 /// The node that accepts every value.
@@ -66,8 +70,8 @@ const ANY: NodeId = 0;
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Node {
     alternatives: Box<[Alternative]>,
-    /// Whether the union comes from `oneOf`, which can reject a value that matches several alternatives.
-    is_exclusive: bool,
+    /// The nesting of the union. For each branch, whether it belongs to a `oneOf`, and its number of choices.
+    branches: Box<[(bool, usize)]>,
     is_free_form: bool,
     has_default: bool,
 }
@@ -75,6 +79,17 @@ struct Node {
 impl Node {
     fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Alternative> {
         self.alternatives.iter().filter(move |it| it.kind == kind)
+    }
+
+    /// Returns whether the union comes from `oneOf`, which can reject a value that matches several alternatives.
+    fn is_exclusive(&self) -> bool {
+        self.branches.iter().any(|(is_exclusive, _)| *is_exclusive)
+    }
+
+    /// Returns the only value that the node accepts.
+    fn constant(&self) -> Option<&String> {
+        let [only] = &*self.alternatives else { return None };
+        only.values.as_ref().filter(|values| values.len() == 1)?.first()
     }
 
     fn is_enumerated(&self) -> bool {
@@ -142,7 +157,7 @@ struct Alternative {
     rest: NodeId,
     /// Whether the object can have entries besides its fields.
     is_map: bool,
-    /// The unsupported keywords, with their values.
+    /// The unsupported keywords, with their values. A value includes the adjacent keywords that affect its meaning.
     undecidable: Vec<(String, Bytes)>,
 }
 

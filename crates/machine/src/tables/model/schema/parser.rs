@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::numbers::Number;
 use super::validation::canonical;
-use super::{ANY, Alternative, Budget, Kind, Node, NodeId, SCHEMA_STEPS_MAX, Schema};
+use super::{ANY, Alternative, Budget, CONTEXTUAL, Kind, Node, NodeId, SCHEMA_STEPS_MAX, Schema};
 use crate::tables::model::json;
 use crate::tables::model::remainders::equality::{DEPTH_MAX, Members, elements, members, name};
 
@@ -33,16 +33,32 @@ impl Schema {
             sets: vec![Vec::new()],
             ids: BTreeMap::from([(Vec::new(), ANY)]),
             objects: BTreeMap::new(),
-            is_exclusive: false,
+            branches: Vec::new(),
+            generator: Generator::of(text),
         };
         let (root, nodes) = parser.run(text.trim_ascii()).unzip();
-        let keywords = parser.objects.get(&text.trim_ascii().as_ptr());
-        let decoder = keywords.and_then(|it| it.get("x-decoder").copied());
         Schema {
             nodes: nodes.unwrap_or_default(),
             root,
             digest: Sha256::digest(text).into(),
-            is_serde: decoder.and_then(name).is_some_and(|it| it == "serde"),
+            is_serde: parser.generator.is_serde,
+        }
+    }
+}
+
+/// The conventions that the root of a schema declares.
+struct Generator {
+    is_serde: bool,
+    /// Whether the draft is older than 2019-09, so that keywords beside a reference have no effect.
+    ignores_siblings: bool,
+}
+
+impl Generator {
+    fn of(text: &[u8]) -> Generator {
+        let keyword = |keyword| json::member(text, keyword).and_then(name).unwrap_or_default();
+        Generator {
+            is_serde: keyword("x-decoder") == "serde",
+            ignores_siblings: keyword("$schema").contains("//json-schema.org/draft-0"),
         }
     }
 }
@@ -60,6 +76,8 @@ struct Part<'t> {
     keywords: Rc<Members<'t>>,
     base: &'t [u8],
     is_resolved: bool,
+    /// The number of references and applicators that lead from the node's source to this subschema.
+    depth: usize,
 }
 
 impl<'t> Part<'t> {
@@ -73,6 +91,26 @@ impl<'t> Part<'t> {
 
     fn child(&self, keyword: &str) -> Option<Source<'t>> {
         self.get(keyword).map(|text| self.source(text))
+    }
+
+    /// Returns the keywords for the leading and the remaining elements. Tuples had other keywords before 2020-12.
+    fn element_keywords(&self) -> [&'static str; 2] {
+        match self.get("items") {
+            Some([b'[', ..]) => ["items", "additionalItems"],
+            _ => ["prefixItems", "items"],
+        }
+    }
+
+    /// Returns a keyword's value. If adjacent keywords affect its meaning, returns an array that includes theirs.
+    fn meaning(&self, keyword: &str, value: &[u8]) -> Bytes {
+        let adjacent = match keyword {
+            "if" => ["then", "else"],
+            "contains" => ["minContains", "maxContains"],
+            "additionalProperties" => ["properties", "patternProperties"],
+            _ => return Bytes::copy_from_slice(value),
+        };
+        let [one, other] = adjacent.map(|keyword| self.get(keyword).unwrap_or(b"null"));
+        [b"[", value, b",", one, b",", other, b"]"].concat().into()
     }
 
     /// Returns the key pattern and value schema of a map with one pattern. Schemars generates this for integer keys.
@@ -93,8 +131,9 @@ struct Parser<'t> {
     sets: Vec<Vec<Source<'t>>>,
     ids: BTreeMap<Vec<*const u8>, NodeId>,
     objects: BTreeMap<*const u8, Rc<Members<'t>>>,
-    /// Whether the current node uses `oneOf`.
-    is_exclusive: bool,
+    /// The branches of the current node.
+    branches: Vec<(bool, usize)>,
+    generator: Generator,
 }
 
 impl<'t> Parser<'t> {
@@ -102,7 +141,6 @@ impl<'t> Parser<'t> {
         let root = self.node(vec![Source { text, base: text }])?;
         let mut nodes = Vec::<Node>::new();
         while let Some(sources) = self.sets.get(nodes.len()).cloned() {
-            self.is_exclusive = false;
             let (mut alternatives, mut has_default) = (Vec::new(), false);
             for parts in self.intersection(vec![Vec::new()], sources, 0)? {
                 self.add_alternatives(&parts, &mut alternatives)?;
@@ -110,7 +148,7 @@ impl<'t> Parser<'t> {
             }
             nodes.push(Node {
                 is_free_form: nodes.first().is_none_or(|any| *any.alternatives == *alternatives),
-                is_exclusive: self.is_exclusive,
+                branches: std::mem::take(&mut self.branches).into(),
                 has_default,
                 alternatives: alternatives.into(),
             });
@@ -177,23 +215,45 @@ impl<'t> Parser<'t> {
             b"false" => return Some(Vec::new()),
             text => self.object(text)?,
         };
-        let base = if has_id(&keywords) { source.text } else { source.base };
+        let is_replaced = self.generator.ignores_siblings && keywords.contains_key("$ref");
+        let is_resource = has_id(&keywords) && !is_replaced;
+        let base = if is_resource { source.text } else { source.base };
         let target = keywords.get("$ref").and_then(|reference| self.resolve(base, reference));
         let part = Part {
             keywords,
             base,
             is_resolved: target.is_some(),
+            depth,
         };
+        let mut union = self.apply(&part, target)?;
+        // The adjacent keywords reject nothing. They still declare fields, because some validators apply them.
+        self.budget.spend(if is_replaced { part.keywords.len() } else { 0 })?;
+        if is_replaced && part.keywords.keys().any(|it| it != "$ref" && !is_annotation(it)) {
+            let reference = part
+                .keywords
+                .get_key_value("$ref")
+                .map(|(name, it)| (name.clone(), *it));
+            let keywords = Rc::new(reference.into_iter().collect());
+            union.extend(self.apply(&Part { keywords, ..part }, target)?);
+        }
+        Some(union)
+    }
+
+    /// Combines a subschema with the target of its reference, and with the subschemas that apply to the same value.
+    fn apply(&mut self, part: &Part<'t>, target: Option<Source<'t>>) -> Option<Union<'t>> {
         if matches!(part.get("not"), Some(b"{}" | b"true")) {
             return Some(Vec::new());
         }
-        self.is_exclusive |= part.get("oneOf").is_some();
+        let depth = part.depth + 1;
         let all = self.list(part.get("allOf"))?.into_iter().map(|text| part.source(text));
-        let mut union = self.intersection(vec![vec![part.clone()]], all.chain(target).collect(), depth + 1)?;
-        for list in ["anyOf", "oneOf"].into_iter().filter_map(|keyword| part.get(keyword)) {
+        let mut union = self.intersection(vec![vec![part.clone()]], all.chain(target).collect(), depth)?;
+        for keyword in ["anyOf", "oneOf"] {
+            let Some(list) = part.get(keyword) else { continue };
             let mut choices = Vec::new();
             for text in self.list(Some(list))? {
-                choices.extend(self.expand(part.source(text), depth + 1)?);
+                let branch = self.expand(part.source(text), depth)?;
+                self.branches.push((keyword == "oneOf", branch.len()));
+                choices.extend(branch);
             }
             union = self.product(&union, &choices)?;
         }
@@ -267,10 +327,10 @@ impl<'t> Parser<'t> {
             if is_assertion(keyword, alternative.kind, part) {
                 self.budget.scan(value)?;
                 if constrain(alternative, keyword, value, part).is_none() {
+                    let meaning = part.meaning(keyword, value);
                     self.budget.spend(ALTERNATIVE_STEPS)?;
-                    alternative
-                        .undecidable
-                        .push((keyword.to_string(), Bytes::copy_from_slice(value)));
+                    self.budget.scan(&meaning[value.len()..])?;
+                    alternative.undecidable.push((keyword.to_string(), meaning));
                 }
             }
         }
@@ -315,8 +375,15 @@ impl<'t> Parser<'t> {
                 }
                 _ => false,
             });
-        object.is_map = rest.iter().all(|rest| rest.text != b"false")
-            && (may_declare || !rest.is_empty() || parts.iter().all(|part| part.get("properties").is_none()));
+        if !is_evaluated_by_name(parts, object.required.is_subset(&names)) {
+            object.undecidable.push((CONTEXTUAL.into(), Bytes::new()));
+        }
+        // Schemars omits `properties` for a struct without fields, and always describes the values of a map.
+        let is_struct = parts.iter().any(|part| {
+            part.get("properties").is_some() || (self.generator.is_serde && part.get("type") == Some(b"\"object\""))
+        });
+        object.is_map =
+            rest.iter().all(|rest| rest.text != b"false") && (may_declare || !rest.is_empty() || !is_struct);
         object.rest = self.node(rest)?;
         object.names = self.node(parts.iter().filter_map(|part| part.child("propertyNames")).collect())?;
         Some(())
@@ -325,8 +392,8 @@ impl<'t> Parser<'t> {
     fn add_elements(&mut self, parts: &[Part<'t>], array: &mut Alternative) -> Option<()> {
         let mut layers = Vec::new();
         for part in parts {
-            let rest = part.child("items").filter(|items| !items.text.starts_with(b"["));
-            layers.push((part, self.list(part.get("prefixItems"))?, rest));
+            let [prefix, rest] = part.element_keywords();
+            layers.push((part, self.list(part.get(prefix))?, part.child(rest)));
         }
         for position in 0..=layers.iter().map(|(_, prefix, _)| prefix.len()).max().unwrap_or(0) {
             self.budget.spend(layers.len())?;
@@ -349,15 +416,41 @@ fn has_id(keywords: &Members<'_>) -> bool {
         .is_some_and(|id| id.starts_with(b"\"") && !id.starts_with(b"\"#"))
 }
 
-/// Returns whether a keyword may constrain values of a kind in a way that the edges of the graph do not express.
-fn is_assertion(keyword: &str, kind: Kind, part: &Part<'_>) -> bool {
+/// Returns whether any `unevaluatedProperties` applies to exactly the members that are not fields of the object.
+fn is_evaluated_by_name(parts: &[Part<'_>], has_only_properties: bool) -> bool {
+    let Some(start) = parts.iter().position(|it| it.get("unevaluatedProperties").is_some()) else {
+        return true;
+    };
+    // The keyword sees only its own subschema, and those nested in it.
+    let nested = parts[start + 1..].iter().take_while(|it| it.depth > parts[start].depth);
+    let visible = start..=start + nested.count();
+    has_only_properties
+        && parts.iter().enumerate().all(|(position, part)| {
+            part.keywords.keys().all(|keyword| match &**keyword {
+                "properties" => visible.contains(&position),
+                "unevaluatedProperties" => position == start,
+                "additionalProperties" | "patternProperties" | "if" | "dependentSchemas" | "$dynamicRef" => false,
+                "$ref" => part.is_resolved,
+                _ => true,
+            })
+        })
+}
+
+fn is_annotation(keyword: &str) -> bool {
     match keyword {
         "$schema" | "$id" | "id" | "$anchor" | "$dynamicAnchor" | "$vocabulary" | "$comment" | "$defs"
         | "definitions" | "title" | "description" | "default" | "deprecated" | "readOnly" | "writeOnly"
-        | "examples" | "contentEncoding" | "contentMediaType" | "contentSchema" => false,
+        | "examples" | "contentEncoding" | "contentMediaType" | "contentSchema" => true,
+        _ => keyword.starts_with("x-"),
+    }
+}
+
+/// Returns whether a keyword may constrain values of a kind in a way that the edges of the graph do not express.
+fn is_assertion(keyword: &str, kind: Kind, part: &Part<'_>) -> bool {
+    match keyword {
         "type" | "allOf" | "anyOf" | "oneOf" | "properties" | "required" | "propertyNames" | "prefixItems" => false,
         "$ref" => !part.is_resolved,
-        "items" => kind == Kind::Array && part.get(keyword).is_some_and(|items| items.starts_with(b"[")),
+        "items" | "additionalItems" => false,
         "additionalProperties" => kind == Kind::Object && part.get("patternProperties").is_some(),
         "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => kind == Kind::Number,
         "minLength" | "maxLength" | "pattern" => kind == Kind::String,
@@ -371,7 +464,7 @@ fn is_assertion(keyword: &str, kind: Kind, part: &Part<'_>) -> bool {
         | "unevaluatedProperties"
         | "dependentRequired"
         | "dependentSchemas" => kind == Kind::Object,
-        _ => !keyword.starts_with("x-"),
+        _ => !is_annotation(keyword),
     }
 }
 

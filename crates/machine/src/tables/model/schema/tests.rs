@@ -242,6 +242,114 @@ fn forbidden_and_oversized_fields_are_displaced() {
     }
 }
 
+#[track_caller]
+fn compares(writer: Value, reader: Value, expected: &str) {
+    assert_eq!(outcome(compare(&parse(&writer), &parse(&reader))), expected);
+}
+
+fn tagged(tag: &str, mut fields: Value) -> Value {
+    fields["t"] = json!({"const": tag});
+    object(fields)
+}
+
+#[test]
+fn overlapping_one_of_is_undecidable() {
+    let one_of = |one: &Value, other: &Value| json!({"oneOf": [one, other]});
+    let (integer, text) = (of("integer"), of("string"));
+    let [low, high] = [("maximum", 0), ("minimum", 1)].map(|(keyword, it)| with(integer.clone(), keyword, it));
+    compares(one_of(&low, &high), one_of(&integer, &high), "?");
+    let [a, b] = ["^a", "^b"].map(|it| with(text.clone(), "pattern", it));
+    compares(one_of(&a, &b), with(one_of(&a, &b), "title", "Copy"), "ok");
+    compares(
+        one_of(&integer, &with(integer.clone(), "minimum", 0)),
+        json!({"maximum": -1}),
+        "?",
+    );
+    let names = |names| with(of("object"), "propertyNames", names);
+    compares(names(a.clone()), names(one_of(&a, &text)), "/*?");
+    let (a, b) = (tagged("a", json!({})), tagged("b", json!({})));
+    widens(a.clone(), one_of(&a, &b), "/t: value is not allowed");
+}
+
+#[test]
+fn shared_keywords_need_the_same_context() {
+    let contains = with(of("array"), "contains", of("null"));
+    compares(with(contains.clone(), "minContains", 0), contains, "?");
+    let rules = |one, other| json!({"allOf": [{"if": of("null"), "then": one}, {"if": of("string"), "then": other}]});
+    compares(rules(true, false), rules(false, true), "?");
+    let closed = with(of("array"), "unevaluatedItems", false);
+    compares(with(closed.clone(), "items", true), closed, "?");
+    let (fields, closed) = (object(json!({"a": {}})), json!({"unevaluatedProperties": false}));
+    let nested = with(closed.clone(), "allOf", json!([fields]));
+    compares(nested.clone(), json!({"allOf": [fields, closed]}), "?");
+    compares(with(nested.clone(), "additionalProperties", true), nested.clone(), "?");
+    compares(with(fields, "unevaluatedProperties", false), nested, "ok");
+    let embedded = |kind| json!({"$ref": "urn:a", "$defs": {"a": with(of(kind), "$id", "urn:a")}});
+    compares(embedded("null"), embedded("string"), "?");
+}
+
+#[test]
+fn draft_7_ignores_keywords_beside_references() {
+    let schema =
+        json!({"$ref": "#/definitions/a", "properties": {"b": of("null")}, "definitions": {"a": object(json!({}))}});
+    assert!(parse(&schema).violation(br#"{"b":1}"#).is_some());
+    let schema = with(schema, "$schema", "http://json-schema.org/draft-07/schema#");
+    assert_eq!(parse(&schema).violation(br#"{"b":1}"#), None);
+    assert_eq!(write(&schema, &json!({"b": null}), &json!({})), None);
+}
+
+#[test]
+fn draft_7_tuples_keep_undeclared_fields() {
+    let schema = with(array(json!([object(json!({}))])), "additionalItems", false);
+    let stored = json!([{"a": 1}]);
+    assert_eq!(write(&schema, &stored, &json!([{}])), Some((stored, vec![])));
+    assert!(parse(&schema).violation(b"[{},1]").is_some());
+}
+
+#[test]
+fn empty_serde_struct_is_not_a_map() {
+    let (empty, stored) = (with(of("object"), "x-decoder", "serde"), json!({"a": 1}));
+    assert_eq!(
+        write(&with(empty.clone(), "additionalProperties", true), &stored, &json!({})),
+        None
+    );
+    assert!(declares_more(&parse(&object(json!({"a?": {}}))), &parse(&empty)));
+    assert_eq!(write(&empty, &stored, &json!({})), Some((stored, vec![])));
+}
+
+#[test]
+fn field_of_another_variant_is_undeclared() {
+    let union = |sold| json!({"oneOf": [tagged("held", json!({"note?": {}})), tagged("sold", sold)]});
+    let (old, new) = (union(json!({})), union(json!({"note?": {}})));
+    assert!(declares_more(&parse(&new), &parse(&old)) && !declares_more(&parse(&old), &parse(&new)));
+    let (stored, sold) = (json!({"t": "sold", "note": 1}), json!({"t": "sold"}));
+    assert_eq!(
+        undeclared_fields(&parse(&old), stored.to_string().as_bytes())
+            .unwrap()
+            .len(),
+        1
+    );
+    assert_eq!(write(&old, &stored, &sold), Some((stored.clone(), vec![])));
+    assert_eq!(
+        write(&array(old.clone()), &json!([stored]), &json!([sold])),
+        Some((json!([stored]), vec![]))
+    );
+    assert_eq!(write(&old, &json!({"t": "held", "note": 1}), &sold), None);
+}
+
+#[test]
+fn unexamined_values_are_displaced() {
+    let (stored, written) = (json!({"a": 1}), json!({}));
+    assert_eq!(
+        write(&json!({"$ref": "#"}), &stored, &written),
+        Some((written.clone(), vec!["".into()]))
+    );
+    let limited = with(object(json!({})), "maxProperties", 0);
+    assert_eq!(write(&limited, &stored, &written), Some((written, vec!["/a".into()])));
+    let (_, displaced) = preserve(&parse(&object(json!({}))), &[], br#"{"a":1,"\ud800":2}"#, b"{}").unwrap();
+    assert_eq!(displaced.len(), 1);
+}
+
 /// Generates a schema, with documents that a writer produces. They include every distinguishable kind of document.
 fn model() -> impl Strategy<Value = (Value, Vec<Value>)> {
     let leaves = vec![

@@ -1,6 +1,7 @@
 //! Fields that a schema does not declare.
 //!
-//! A field is declared if any alternative of a union declares it. A map or a free-form value declares every name.
+//! A field is declared if any alternative of a union declares it, unless that alternative requires another tag. A map
+//! or a free-form value declares every name.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,13 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
             walk.alternatives(&nodes, Kind::Array)?,
         );
         for object in one.nodes[id].of_kind(Kind::Object) {
+            let mut tags = Members::new();
+            for name in object.required.iter().filter(|_| objects.len() > 1) {
+                walk.budget.scan(name)?;
+                let tag = one.nodes[object.member(name)].constant();
+                tags.extend(tag.map(|tag| (name.into(), tag.as_bytes())));
+            }
+            let objects = walk.variants(&objects, &[&tags])?;
             for (name, field) in &object.fields {
                 let declared = walk.member(&objects, name)?;
                 if declared.is_empty() {
@@ -85,13 +93,10 @@ pub(crate) fn preserve(
 ) -> Option<(Bytes, Vec<Item>)> {
     let mut walk = Walk::new(writer, DOCUMENT_STEPS_MAX);
     walk.others = others;
-    let merged = walk.merge(
-        &Nodes::from([writer.root?]),
-        "",
-        stored.trim_ascii(),
-        written.trim_ascii(),
-        0,
-    );
+    let merged = match writer.root {
+        Some(root) => walk.merge(&Nodes::from([root]), "", stored.trim_ascii(), written.trim_ascii(), 0),
+        None => (stored == written).then_some(()),
+    };
     let Walk {
         kept, mut displaced, ..
     } = walk;
@@ -170,6 +175,29 @@ impl<'s> Walk<'s> {
         }
     }
 
+    /// Returns the alternatives that the tags of any of `documents` select. Returns all of them if a tag is unknown.
+    fn variants(&mut self, objects: &[&'s Alternative], documents: &[&Members<'_>]) -> Option<Vec<&'s Alternative>> {
+        let mut selected = BTreeSet::new();
+        for members in documents.iter().filter(|_| objects.len() > 1) {
+            self.budget.spend(objects.len())?;
+            let matches = |at: &usize| {
+                self.schema
+                    .check_tags(objects[*at], members, 0, &mut self.budget)
+                    .is_none()
+            };
+            let found: Vec<_> = (0..objects.len()).filter(matches).collect();
+            if found.is_empty() {
+                return Some(objects.to_vec());
+            }
+            selected.extend(found);
+        }
+        Some(if selected.is_empty() {
+            objects.to_vec()
+        } else {
+            selected.into_iter().map(|at| objects[at]).collect()
+        })
+    }
+
     fn member(&mut self, objects: &[&Alternative], name: &str) -> Option<Nodes> {
         self.budget.spend(objects.len()).and(self.budget.scan(name))?;
         let declared = |object: &&Alternative| {
@@ -200,6 +228,7 @@ impl<'s> Walk<'s> {
                 self.displaced.push(item(pointer, stored));
             }
         } else if let Some((stored, written)) = members(stored).zip(members(written)) {
+            let containers = self.variants(&containers, &[&stored, &written])?;
             let renamed = self.renamed(&containers, pointer, &stored, &written)?;
             let mut is_open = None;
             for (name, value) in &stored {
@@ -220,6 +249,8 @@ impl<'s> Walk<'s> {
                     None => self.displaced.push(item(&pointer, value)),
                 }
             }
+        } else {
+            self.displaced.push(item(pointer, stored));
         }
         Some(())
     }
@@ -266,6 +297,7 @@ impl<'s> Walk<'s> {
         if containers.is_empty() {
             self.kept.extend(nodes.is_empty().then(|| item(pointer, value)));
         } else if let Some(members) = members(value) {
+            let containers = self.variants(&containers, &[&members])?;
             for (name, value) in members {
                 let declared = self.member(&containers, &name)?;
                 self.collect(&declared, &format!("{pointer}{}", pointer_to(&name)), value, depth + 1)?;
@@ -286,7 +318,7 @@ impl<'s> Walk<'s> {
                 && object
                     .undecidable
                     .iter()
-                    .all(|(keyword, _)| keyword != "unevaluatedProperties")
+                    .all(|(keyword, _)| keyword != "unevaluatedProperties" && keyword != "maxProperties")
         };
         let keywords = objects.iter().map(|object| object.undecidable.len()).sum();
         let mut open = objects.iter().copied().filter(is_open);
@@ -325,6 +357,7 @@ impl<'s> Walk<'s> {
             return Some(());
         }
         if let Some(members) = members(value) {
+            let containers = self.variants(&containers, &[&members])?;
             for (name, value) in members {
                 let declared = self.member(&containers, &name)?;
                 if declared.is_empty() {
@@ -349,6 +382,7 @@ impl<'s> Walk<'s> {
         }
         self.budget.scan(written)?;
         if let Some((stored, written)) = members(stored).zip(members(written)) {
+            let containers = self.variants(&containers, &[&stored, &written])?;
             for (name, value) in &stored {
                 let declared = self.member(&containers, name)?;
                 match written.get(name) {

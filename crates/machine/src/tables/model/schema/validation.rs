@@ -57,7 +57,7 @@ impl Schema {
     }
 
     /// Checks the constant fields that identify an alternative, so that the others are not scanned for each one.
-    fn check_tags(
+    pub(super) fn check_tags(
         &self,
         object: &Alternative,
         members: &Members<'_>,
@@ -67,8 +67,7 @@ impl Schema {
         for name in &object.required {
             budget.scan(name)?;
             let id = object.member(name);
-            if let [only] = &*self.nodes[id].alternatives
-                && only.values.as_ref().is_some_and(|values| values.len() == 1)
+            if self.nodes[id].constant().is_some()
                 && let Some(value) = members.get(name.as_str())
                 && let Some(violation) = self.check(id, value, depth + 1, budget)
             {
