@@ -297,3 +297,29 @@ fn deleted_part_hides_no_row_of_another_layout() {
     shop.upgrade(&layout(&["users"], &[part("users", "users", pick("/code"))]));
     assert_eq!(shop.rows("users"), json!({"1": {"code": "c"}}));
 }
+
+#[test]
+fn each_write_of_a_command_displaces() {
+    let mut shop = shop(&["users"]);
+    shop.code.migrate = Rc::new(|_, _, mut row| {
+        if row["status"] == "screening" {
+            row["status"] = json!("paying");
+        }
+        Some(row)
+    });
+    shop.write(json!([["users", "1", {"status": "screening"}], ["users", "2", {"status": "screening"}]]));
+    let renamed = table_move("users", "people", programs("", ""), programs("", ""));
+    shop.upgrade(&Layout::new(&[table("people", 2, &[1])], &[renamed]));
+    shop.write(json!([
+        ["people", "1", {"status": "sold"}],
+        ["people", "1", {"status": "paying"}],
+        ["people", "2", {"status": "paying", "n": 1}],
+        ["people", "2", {"status": "paying", "n": 2}]
+    ]));
+    shop.revert();
+    assert_eq!(
+        shop.rows("users"),
+        json!({"1": {"status": "paying"}, "2": {"status": "screening", "n": 2}})
+    );
+    assert_eq!(shop.retained(Purpose::Displaced), [r#"1/status="screening""#]);
+}

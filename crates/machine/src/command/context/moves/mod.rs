@@ -40,6 +40,8 @@ pub(crate) struct Propagation {
     reached: BTreeSet<Source>,
     /// The state of written target rows before the command, by move number and key.
     previous: BTreeMap<(usize, Bytes), reverse::Previous>,
+    /// The documents that the command has written to a target row and then overwritten, in order.
+    overwritten: BTreeMap<Source, Vec<Bytes>>,
 }
 
 /// One move in one direction.

@@ -21,9 +21,30 @@ pub(super) struct Previous {
 impl<'a> CommandContext<'a> {
     pub(in crate::command::context) fn record_deletion(&mut self, at: RowId<'_>) {
         if self.tables.is_move_source(at.id) {
-            let deleted = &mut self.indexing.get_or_insert_default().propagation.deleted;
-            deleted.insert((at.id, Bytes::copy_from_slice(at.key)));
+            let propagation = &mut self.indexing.get_or_insert_default().propagation;
+            let row = (at.id, Bytes::copy_from_slice(at.key));
+            propagation.overwritten.remove(&row);
+            propagation.deleted.insert(row);
         }
+    }
+
+    /// Records the command's earlier write to a target row that it is about to write again. Only the last write is
+    /// propagated, but each one can displace values.
+    pub(in crate::command::context) fn record_overwrite(&mut self, at: RowId<'_>) {
+        let is_target = |moving: &RunningMoves| self.tables.propagates_back(moving) && moving.is_target(at.id);
+        if self.tables.moving().is_some_and(is_target)
+            && let Some(Some(row)) = self.effects.writes.get(at.id, at.key)
+        {
+            let overwritten = &mut self.indexing.get_or_insert_default().propagation.overwritten;
+            let documents = overwritten.entry((at.id, Bytes::copy_from_slice(at.key))).or_default();
+            documents.push(row.document.clone());
+        }
+    }
+
+    fn overwritten(&self, table: TableId, key: &[u8]) -> Vec<Bytes> {
+        let overwritten = self.indexing.as_ref().map(|it| &it.propagation.overwritten);
+        let documents = overwritten.and_then(|it| it.get(&(table, Bytes::copy_from_slice(key))));
+        documents.cloned().unwrap_or_default()
     }
 
     /// Returns whether the command has deleted a row and created it again, which ends its old values.
@@ -228,39 +249,38 @@ impl<'a> CommandContext<'a> {
         let is_update = document.is_some() && self.row(one.to, key)?.is_some();
         // The values that a conversion drops belong to the source row, and do not follow a part to another row.
         let joins_row = one.is_converted && existing.is_some() && !directed.owns_target();
-        let (actual, before) = match origin.filter(|(original, _)| !joins_row || original == place) {
+        let origin = origin.filter(|(original, _)| !joins_row || original == place);
+        let document = document.filter(|_| origin.is_some() || !one.is_linked);
+        let mut existing = existing.map(Bytes::copy_from_slice);
+        let (original, mut actual) = match origin {
             Some((original, actual)) if original != place => {
                 // The fields of other parts remain under the original key.
-                let others = attempt(self.in_later_shape(directed, &original, actual.clone(), true))?;
-                let existing = if directed.is_alone() {
-                    existing
-                } else {
-                    others.as_deref()
-                };
-                (
-                    Some(actual),
-                    self.reversed(directed, key, &original, document, existing)?,
-                )
+                if !directed.is_alone() {
+                    existing = attempt(self.in_later_shape(directed, &original, actual.clone(), true))?;
+                }
+                (original, Some(actual))
             }
-            None if one.is_linked => (
-                self.old_document(directed, place)?,
-                self.reversed(directed, key, place, None, existing)?,
-            ),
-            Some(_) | None => (
-                self.old_document(directed, place)?,
-                self.reversed(directed, key, place, document, existing)?,
-            ),
+            Some(_) | None => (Bytes::copy_from_slice(place), self.old_document(directed, place)?),
         };
         if actual.is_none() {
             return Ok(Some(after));
         }
-        let mut split = patch::split(actual.as_deref(), before.as_deref(), Some(&after));
-        let restored = patch::restore(Some(after), &split.kept, &mut split.displaced);
-        if is_update || directed.is_alone() {
-            self.displace_old(directed, directed.source(key), &split.displaced)?;
-            self.displace_old(directed, directed.target(place), &split.displaced)?;
+        let mut before = self.reversed(directed, key, &original, document, existing.as_deref())?;
+        let (mut writes, mut displaced) = (Vec::new(), Vec::new());
+        for document in self.overwritten(one.to, key) {
+            writes.extend(self.reversed(directed, key, &original, Some(document), existing.as_deref())?);
         }
-        Ok(restored)
+        for written in writes.into_iter().chain([after]) {
+            let split = patch::split(actual.as_deref(), before.as_deref(), Some(&written));
+            displaced.extend(split.displaced);
+            actual = patch::restore(Some(written.clone()), &split.kept, &mut displaced);
+            before = Some(written);
+        }
+        if is_update || directed.is_alone() {
+            self.displace_old(directed, directed.source(key), &displaced)?;
+            self.displace_old(directed, directed.target(place), &displaced)?;
+        }
+        Ok(actual)
     }
 
     /// Displaces the old values of a target row that no longer has a key in the source table.

@@ -84,7 +84,10 @@ impl<'a> CommandContext<'a> {
         }
         let groups = self.groups_before_write(at)?;
         match &row {
-            Some(row) => self.rebase(at, row, converted)?,
+            Some(row) => {
+                self.record_overwrite(at);
+                self.rebase(at, row, converted)?;
+            }
             None => {
                 self.delete_remainders(at)?;
                 self.delete_displaced(at.id, at.key)?;
