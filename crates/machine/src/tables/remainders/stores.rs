@@ -40,7 +40,11 @@ pub(super) fn remove(catalog: &mut Catalog, name: &str, is_selected: &dyn Fn(&St
 
 /// Removes the selected stores, and has their rows deleted in the background.
 pub(crate) fn discard(catalog: &mut Catalog, name: &str, is_selected: &dyn Fn(&Store) -> bool) {
-    for id in remove(catalog, name, is_selected) {
+    let mut removed = remove(catalog, name, is_selected);
+    let is_dependent = |store: &Store| store.rows_of().is_some_and(|id| removed.contains(&id));
+    let dependent = remove(catalog, name, &is_dependent);
+    removed.extend(dependent);
+    for id in removed {
         catalog.indexes.entry(name.to_owned()).or_default().dropped.insert(id);
     }
 }
@@ -50,6 +54,7 @@ pub(super) fn displacing_tables<'s>(stores: impl Iterator<Item = &'s Store>) -> 
     let mut tables = BTreeMap::new();
     for store in stores.filter(|store| !store.is_displaced()) {
         tables.extend(store.rows_of().or(store.target()).map(|id| (id, store.table.clone())));
+        tables.extend(store.moves().map(|_| (store.id, store.table.clone())));
         let moves = store.moves().into_iter().flat_map(|moving| &moving.moves);
         tables.extend(moves.map(|one| (one.from, one.spec.from.clone())));
     }
@@ -257,7 +262,11 @@ impl Catalog {
             Contents::Moved { target: Some(_), .. } if moving?.switched => Some(Purpose::Active),
             Contents::Moved { .. } => Some(Purpose::Reverted),
             Contents::Displaced { rows_of } => {
-                let is_copy = moving.is_some_and(|moving| moving.is_source(rows_of, !moving.switched));
+                let is_running = |store: &Store| store.id == rows_of && store.target().is_some();
+                let is_copy = moving.is_some_and(|moving| {
+                    moving.is_source(rows_of, !moving.switched)
+                        || (moving.switched && self.stores(name).iter().any(is_running))
+                });
                 (!is_copy).then_some(Purpose::Displaced)
             }
         }

@@ -323,3 +323,53 @@ fn each_write_of_a_command_displaces() {
     );
     assert_eq!(shop.retained(Purpose::Displaced), [r#"1/status="screening""#]);
 }
+
+/// Returns a reverted shop in which the row `u1` has lost its source row, and with it the price of that row.
+fn with_unlinked_row() -> (Shop, Layout) {
+    let mut shop = shop(&["users"]);
+    let layout = reshaped(&mut shop, rekeyed());
+    shop.put("users", "1", json!({"uuid": "u1", "id": "1", "price": 499}));
+    shop.upgrade(&layout);
+    shop.write(json!([["users", "u1", {"price": 0}], ["/until/users", "u1", 10_000]]));
+    assert_eq!(shop.retained(Purpose::Displaced), ["u1/price=499"]);
+    shop.revert();
+    (shop, layout)
+}
+
+#[test]
+fn unlinked_row_keeps_its_old_values() {
+    let (mut shop, layout) = with_unlinked_row();
+    assert_eq!(shop.retained(Purpose::Displaced), ["u1/price=499"]);
+    shop.deploy(&layout);
+    shop.settle();
+    assert_eq!(shop.retained(Purpose::Displaced), ["u1/price=499"]);
+    shop.put("users", "u1", Value::Null);
+    assert!(!shop.stores_text("499"));
+}
+
+#[test]
+fn old_values_follow_a_new_source_row() {
+    let (mut shop, layout) = with_unlinked_row();
+    shop.put("users", "2", json!({"uuid": "u1", "id": "2", "price": 0}));
+    shop.upgrade(&layout);
+    shop.revert();
+    assert!(shop.retained(Purpose::Displaced).contains(&"2/price=499".to_owned()));
+    shop.put("users", "2", Value::Null);
+    assert!(!shop.stores_text("499"));
+}
+
+#[test]
+fn old_values_end_with_an_unlinked_row() {
+    let (mut expired, _) = with_unlinked_row();
+    expired.run_timers(10_000);
+    let (mut purged, _) = with_unlinked_row();
+    assert!(matches!(purged.purge(), Decision::Done { .. }));
+    let (mut deleted, layout) = with_unlinked_row();
+    deleted.upgrade(&layout);
+    deleted.put("users", "u1", Value::Null);
+    deleted.revert();
+    for mut shop in [expired, purged, deleted] {
+        shop.settle();
+        assert!(!shop.stores_text("499"));
+    }
+}

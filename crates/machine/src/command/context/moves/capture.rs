@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::DirectedMove;
+use super::groups::orphan;
 use crate::command::context::CommandContext;
 use crate::command::context::remainders::attempt;
 use crate::tables::model::remainders::patch::{self, Item};
@@ -75,6 +76,10 @@ impl<'a> CommandContext<'a> {
         }
         let sources = self.sources_of(directed, &place)?;
         let actual = self.row(table, &place)?.map(|row| row.document);
+        self.delete_displaced(store.id, &place)?;
+        if actual.is_some() && !self.any_exists(&sources)? {
+            self.copy_displaced_values(directed.target(&place), orphan(store, &place))?;
+        }
         let derived = attempt(self.derived_document(directed, &sources))?.flatten();
         let mut is_pinned = false;
         for one in directed.sharing_target().filter(|one| one.stored_move().is_linked) {

@@ -24,6 +24,11 @@ pub(crate) struct PendingGroup<'a> {
     key: Option<Bytes>,
 }
 
+/// Returns the location of the displaced values of a target row that has no source row to hold them.
+pub(super) fn orphan<'r>(store: &'r Store, key: &'r [u8]) -> RowId<'r> {
+    RowId::new(&store.table, store.id, key)
+}
+
 impl<'a> CommandContext<'a> {
     /// Returns the store of a running move's target table. A move that began below level 4 has none.
     pub(super) fn group_store(&self, directed: DirectedMove<'_>) -> Option<&'a Store> {
@@ -113,6 +118,7 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         };
         if !self.any_exists(&group.sources)? {
+            self.delete_displaced(store.id, &group.key)?;
             return self.remove_group(store, &group);
         }
         // The expiry time remains, because the row would otherwise be derived again as a permanent row.

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::DirectedMove;
-use super::groups::rebase_group;
+use super::groups::{orphan, rebase_group};
 use crate::command::context::remainders::attempt;
 use crate::command::context::{CommandContext, RowId};
 use crate::tables::model::remainders::rows::Group;
@@ -54,6 +54,10 @@ impl<'a> CommandContext<'a> {
             None => return Ok(moved),
         };
         let mut displaced = self.join_sources(directed, store, place, &mut group)?;
+        if self.row(directed.stored_move().from, key)?.is_some() {
+            self.copy_displaced_values(orphan(store, place), directed.source(key))?;
+            self.delete_displaced(store.id, place)?;
+        }
         let Some(derived) = attempt(self.derived_document(directed, &group.sources))? else {
             return Ok(moved);
         };
@@ -103,8 +107,10 @@ impl<'a> CommandContext<'a> {
 
     /// Writes the target row of the group under `key` if it has no source row, through which a backfill would reach it.
     pub(crate) fn restore_orphan(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let store = self.group_store(directed);
-        let Some(group) = store.map_or(Ok(None), |store| self.record::<Group>(store, key))? else {
+        let Some(store) = self.group_store(directed) else {
+            return Ok(());
+        };
+        let Some(group) = self.record::<Group>(store, key)? else {
             return Ok(());
         };
         if self.any_exists(&group.sources)? {
@@ -115,12 +121,13 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         // The next write to the row finds its group by the link, so a source that does not exist must not be recorded.
-        let mut orphan = group.clone();
-        orphan.sources = self.sources_of(directed, &group.key)?;
-        if let Some(store) = store.filter(|_| orphan != group) {
+        let mut updated = group.clone();
+        updated.sources = self.sources_of(directed, &group.key)?;
+        if updated != group {
             self.remove_group(store, &group)?;
-            self.insert_group(store, &orphan)?;
+            self.insert_group(store, &updated)?;
         }
+        self.copy_displaced_values(orphan(store, &group.key), directed.target(&group.key))?;
         let document = patch::restore(None, &group.items, &mut Vec::new());
         self.write_target(directed, &group.key, document)?;
         self.derive_expiry(directed, &group.key)?;

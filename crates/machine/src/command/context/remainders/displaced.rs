@@ -60,15 +60,27 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Copies a row's displaced values to the target of its move, so that they outlive the source table. The values of
-    /// reverted layouts become displaced values too, because those layouts cannot return in the target.
-    pub(in crate::command::context) fn copy_displaced(&mut self, from: RowId<'_>, to: RowId<'_>) -> Result<(), Misuse> {
+    pub(in crate::command::context) fn copy_displaced_values(
+        &mut self,
+        from: RowId<'_>,
+        to: RowId<'_>,
+    ) -> Result<(), Misuse> {
         let Some(store) = self.displaced_store(from.id) else {
             return Ok(());
         };
         for Displaced { table, version, item } in self.displaced_values(store, from.key)? {
             self.displace(to, &table, version, &[item])?;
         }
+        Ok(())
+    }
+
+    /// Copies a row's displaced values to the target of its move, so that they outlive the source table. The values of
+    /// reverted layouts become displaced values too, because those layouts cannot return in the target.
+    pub(in crate::command::context) fn copy_displaced(&mut self, from: RowId<'_>, to: RowId<'_>) -> Result<(), Misuse> {
+        if self.displaced_store(from.id).is_none() {
+            return Ok(());
+        }
+        self.copy_displaced_values(from, to)?;
         for (store, group) in self.reverted_groups(from.id, from.key)? {
             self.displace(to, &store.table, store.version, &group.items)?;
         }

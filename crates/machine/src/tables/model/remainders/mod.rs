@@ -49,7 +49,8 @@ pub enum Contents {
         /// The last record that the running change has restored.
         restored: Bytes,
     },
-    /// Values that were replaced by a later write of another version. They are never restored.
+    /// Values that were replaced by a later write of another version. They are never restored. If `rows_of` is a store of
+    /// moves, the values belong to its groups that have no source row, and are stored under their target keys.
     Displaced { rows_of: TableId },
     /// A marker without records: rows of `shape` may have fields of `schema` that other versions must preserve.
     Fields {
