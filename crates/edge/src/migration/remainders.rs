@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use client::wire::{RemainderCounts, RetainedTable};
-use machine::remainders::{Purpose, Request};
-use machine::{Catalog, Consistency, Feature, Read, ReadValue};
+use machine::remainders::{Purpose, Request, Summary};
+use machine::{Catalog, Consistency, Feature, Read, ReadValue, Shape};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -30,6 +30,12 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
             record.shape = active.manifest.table(table).map(|spec| spec.shape.0);
             record.converting = catalog.has_unconverted_remainders(name, table);
             for summary in page.stores.iter().filter(|summary| summary.table == *table) {
+                let store = stores.iter().find(|store| store.id == summary.store);
+                let sources = store.map(|it| catalog.sent_sources(name, it)).unwrap_or_default();
+                if !sources.is_empty() {
+                    tables.push(of_move(name, summary, &sources));
+                    continue;
+                }
                 let sent = match summary.purpose {
                     Purpose::Reverted => &mut record.reverted,
                     Purpose::Displaced => &mut record.displaced,
@@ -46,6 +52,14 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
         }
     }
     Ok(tables)
+}
+
+fn of_move(application: &str, summary: &Summary, sources: &[(&str, Shape)]) -> RemainderCounts {
+    let mut record = RemainderCounts::default();
+    (record.application, record.table) = (application.to_owned(), summary.table.clone());
+    (record.count, record.reverted) = (summary.totals.records, summary.totals.records);
+    record.sources = (sources.iter().map(|(table, shape)| ((*table).to_owned(), shape.0))).collect();
+    record
 }
 
 /// Returns the retained tables that have rows in this node's state.

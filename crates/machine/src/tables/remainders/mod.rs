@@ -4,6 +4,7 @@
 //! progress, and lists their contents.
 
 pub(crate) mod fields;
+mod group_transfer;
 mod listing;
 mod removal;
 pub(crate) mod stores;

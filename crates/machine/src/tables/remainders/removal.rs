@@ -109,22 +109,34 @@ impl Machine {
         count: usize,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        let catalog = self.catalog.clone();
-        let has_groups = catalog.stores(name).iter().any(|store| store.has_source(table));
-        let Some(tables) = Tables::of(&catalog, name).filter(|_| has_groups) else {
+        if !self.catalog.stores(name).iter().any(|store| store.has_source(table)) {
             return Ok(());
-        };
+        }
         let mut keys = Vec::new();
         world.txn.scan(table, b"", None, false, &mut |key, _| {
             keys.push(key.to_vec());
             keys.len() < count
         })?;
+        self.write_remainders(name, world, &|context| {
+            keys.iter()
+                .try_for_each(|key| context.remove_reverted_groups(table, key))
+        })
+    }
+
+    /// Runs `write` outside a command, and commits its writes. Does nothing if the application has no active version.
+    pub(super) fn write_remainders(
+        &mut self,
+        name: &str,
+        world: &mut World<'_>,
+        write: &dyn Fn(&mut CommandContext<'_>) -> Result<(), Misuse>,
+    ) -> Result<(), Stop> {
+        let catalog = self.catalog.clone();
+        let Some(tables) = Tables::of(&catalog, name) else {
+            return Ok(());
+        };
         let (time, index) = (self.position.time, self.position.applied);
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        if let Err(Misuse::Stop(stop)) = keys
-            .iter()
-            .try_for_each(|key| context.remove_reverted_groups(table, key))
-        {
+        if let Err(Misuse::Stop(stop)) = write(&mut context) {
             return Err(stop);
         }
         let (indexing, effects) = (context.take_indexing(), context.into_effects());

@@ -10,16 +10,20 @@ use bytes::Bytes;
 use super::{Contents, Purpose, Store, fields};
 use crate::{Catalog, Feature, RunningMoves, Shape, TableId, Upgrade, Version};
 
-pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) {
-    let (id, table) = (catalog.table_next, table.to_owned());
-    catalog.table_next.0 += 1;
-    let stores = catalog.remainders.entry(name.to_owned()).or_default();
-    stores.push(Store {
-        id,
-        table,
+pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) -> Store {
+    let store = Store {
+        id: catalog.table_next,
+        table: table.to_owned(),
         version,
         contents,
-    });
+    };
+    catalog.table_next.0 += 1;
+    catalog
+        .remainders
+        .entry(name.to_owned())
+        .or_default()
+        .push(store.clone());
+    store
 }
 
 pub(super) fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
@@ -110,7 +114,7 @@ pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
             let known = stores_mut(catalog, name).find(|store| store.contents == contents);
             match known {
                 Some(store) => store.version = version,
-                None => add(catalog, name, &table.name, version, contents),
+                None => drop(add(catalog, name, &table.name, version, contents)),
             }
         }
     }
@@ -153,6 +157,16 @@ fn layout(moving: &RunningMoves) -> BTreeMap<TableId, (&str, Shape, bool)> {
     moves
         .map(|one| (one.from, (one.spec.to.as_str(), one.to_shape, one.is_main_part())))
         .collect()
+}
+
+impl Store {
+    /// Returns whether this is the store for the values that `contents` describes.
+    pub(super) fn has_same_values(&self, contents: &Contents) -> bool {
+        match (self.moves(), contents) {
+            (Some(known), Contents::Moved { moves, .. }) => layout(known) == layout(moves),
+            _ => self.contents == *contents,
+        }
+    }
 }
 
 /// Gives each target table of moves that are beginning the store of an earlier attempt, or a new one.

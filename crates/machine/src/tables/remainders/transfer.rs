@@ -1,12 +1,13 @@
 //! Transfer of remainders with the client state of a takeover.
 //!
-//! The target may lack the reverted module, so each remainder is anchored to its row. Groups of moves are not sent,
-//! because every write to their source rows must run the reverted version's programs.
+//! The target may lack the reverted module, so each remainder of a shape is anchored to its row. The groups of moves
+//! have their own format (`group_transfer.rs`).
 
 use bytes::Bytes;
 
+use super::group_transfer::SentGroups;
 use super::{Contents, Purpose, Store, stores};
-use crate::command::context::{CommandContext, Tables};
+use crate::command::context::Tables;
 use crate::log::codec::Codec;
 use crate::migration::model::mapping::Mapping;
 use crate::state::machine::{Machine, World};
@@ -14,8 +15,8 @@ use crate::state::system::decode;
 use crate::tables::batch::next_rows;
 use crate::tables::model::remainders::rows::{Displaced, RECORD, Record, Remainder};
 use crate::{
-    Catalog, ClientStateRow, ClusterId, Conversion, Feature, Misuse, RowSchema, Shape, StateError, StateRead, Stop,
-    TableId, Takeover, Version, limits, variants,
+    Catalog, ClientStateRow, ClusterId, Conversion, Feature, RowSchema, Shape, StateError, StateRead, Stop, TableId,
+    Takeover, Version, limits, variants,
 };
 
 /// The first byte of the keys of these rows in the client state. The application and the table follow, each terminated
@@ -51,12 +52,17 @@ enum Sent {
         schema: RowSchema,
         superseded: Vec<RowSchema>,
     },
+    /// A record of a reverted move. It is sent with the move's first source table.
+    Moved {
+        sent: SentGroups,
+    },
 }
 variants!(Sent {
     1 Table { active, is_converting },
     2 Reverted { active, shape, version, key, remainder },
     3 Displaced { key, displaced },
     4 Fields { active, version, schema, superseded },
+    5 Moved { sent },
 });
 
 /// Returns the application, table and value of a row of client state.
@@ -66,7 +72,7 @@ fn parse(row: &ClientStateRow) -> Option<(&str, &str, Sent)> {
     Some((name()?, name()?, Sent::from_bytes(&row.value).ok()?))
 }
 
-fn active_table(catalog: &Catalog, name: &str, table: &str) -> Option<(TableId, Shape)> {
+pub(super) fn active_table(catalog: &Catalog, name: &str, table: &str) -> Option<(TableId, Shape)> {
     let tables = Tables::of(catalog, name)?;
     Some((tables.id(table)?, tables.version.manifest.table(table)?.shape))
 }
@@ -79,7 +85,9 @@ impl Catalog {
     /// Returns the stores of a table that are sent to a cluster that takes over.
     pub fn sent_stores<'c>(&'c self, name: &'c str, table: &'c str) -> impl Iterator<Item = &'c Store> {
         self.stores(name).iter().filter(move |store| {
-            active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
+            let moved_from = self.sent_sources(name, store).into_iter().next();
+            (active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
+                || moved_from.is_some_and(|(first, _)| first == table))
                 && (store.is_marker()
                     || matches!(
                         self.purpose_of(name, store),
@@ -162,7 +170,12 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
                     None => &[RECORD],
                 };
                 let mut add = |key: Vec<u8>, value| add([&prefix[..], &key].concat(), value);
-                if export_store(state, store, (id, active), start, &mut add)? {
+                let show =
+                    |record: &Bytes, value: &[u8]| match SentGroups::of(catalog, state, name, store, record, value)? {
+                        Some(sent) => Ok(Sent::Moved { sent }),
+                        None => sent_record(state, store, (id, active), record, value),
+                    };
+                if export_store(state, store, start, &show, &mut add)? {
                     return Ok(true);
                 }
             }
@@ -190,37 +203,48 @@ fn sent_marker(store: &Store, active: Shape) -> Option<Sent> {
     })
 }
 
-fn export_store(
+fn sent_record(
     state: &dyn StateRead,
     store: &Store,
     (table, active): (TableId, Shape),
+    record: &Bytes,
+    value: &[u8],
+) -> Result<Sent, StateError> {
+    let Some(shape) = store.shape() else {
+        let key = Bytes::copy_from_slice(Displaced::row_key(record).unwrap_or_default());
+        let displaced = decode(record, value)?;
+        return Ok(Sent::Displaced { key, displaced });
+    };
+    let (key, version) = (record.slice(1..), store.version);
+    let mut remainder: Remainder = decode(record, value)?;
+    if remainder.anchor.is_none() {
+        remainder.anchor = state.get(table, &key)?.map(|row| (row.shape, row.document));
+    }
+    remainder.fingerprint = None;
+    Ok(Sent::Reverted {
+        active,
+        shape,
+        version,
+        key,
+        remainder,
+    })
+}
+
+/// Turns the key and the value of a record into a row of client state.
+type Show<'a> = &'a dyn Fn(&Bytes, &[u8]) -> Result<Sent, StateError>;
+
+fn export_store(
+    state: &dyn StateRead,
+    store: &Store,
     after: &[u8],
+    show: Show<'_>,
     add: Add<'_>,
 ) -> Result<bool, StateError> {
     let mut after = Bytes::copy_from_slice(after);
     loop {
         let batch = next_rows(state, store.id, &after, u64::MAX)?;
         for (record, row) in batch.rows {
-            let sent = if let Some(shape) = store.shape() {
-                let (key, version) = (record.slice(1..), store.version);
-                let mut remainder: Remainder = decode(&record, &row.document)?;
-                if remainder.anchor.is_none() {
-                    remainder.anchor = state.get(table, &key)?.map(|row| (row.shape, row.document));
-                }
-                remainder.fingerprint = None;
-                Sent::Reverted {
-                    active,
-                    shape,
-                    version,
-                    key,
-                    remainder,
-                }
-            } else {
-                let key = Bytes::copy_from_slice(Displaced::row_key(&record).unwrap_or_default());
-                let displaced = decode(&record, &row.document)?;
-                Sent::Displaced { key, displaced }
-            };
-            if !add(record.to_vec(), sent.to_bytes()) {
+            if !add(record.to_vec(), show(&record, &row.document)?.to_bytes()) {
                 return Ok(true);
             }
             after = record;
@@ -320,6 +344,7 @@ impl Machine {
                 self.open_store(name, table, version, marker);
                 Ok(())
             }
+            Sent::Moved { sent } => self.adopt_groups(takeover.plan.cluster, name, sent, world),
             Sent::Table { .. } | Sent::Fields { .. } | Sent::Reverted { .. } | Sent::Displaced { .. } => Ok(()),
         }
     }
@@ -345,25 +370,17 @@ impl Machine {
     }
 
     /// Returns the store with the given contents, and creates it if necessary.
-    fn open_store(&mut self, name: &str, table: &str, version: Version, contents: Contents) -> Store {
-        if let Some(known) = self.catalog.stores(name).iter().find(|it| it.contents == contents) {
+    pub(super) fn open_store(&mut self, name: &str, table: &str, version: Version, contents: Contents) -> Store {
+        if let Some(known) = self
+            .catalog
+            .stores(name)
+            .iter()
+            .find(|it| it.has_same_values(&contents))
+        {
             return known.clone();
         }
-        let catalog = self.catalog_mut();
-        let (id, table) = (catalog.table_next, table.to_owned());
-        catalog.table_next.0 += 1;
-        let store = Store {
-            id,
-            table,
-            version,
-            contents,
-        };
-        catalog
-            .remainders
-            .entry(name.to_owned())
-            .or_default()
-            .push(store.clone());
-        stores::add_displaced_stores(catalog, name);
+        let store = stores::add(self.catalog_mut(), name, table, version, contents);
+        stores::add_displaced_stores(self.catalog_mut(), name);
         store
     }
 
@@ -375,16 +392,6 @@ impl Machine {
         record: &impl Record,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        let catalog = self.catalog.clone();
-        let Some(tables) = Tables::of(&catalog, name) else {
-            return Ok(());
-        };
-        let (time, index) = (self.position.time, self.position.applied);
-        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        if let Err(Misuse::Stop(stop)) = context.put_record(store, key, Some(record)) {
-            return Err(stop);
-        }
-        let effects = context.into_effects();
-        self.commit_indexing(name, None, effects, world)
+        self.write_remainders(name, world, &|context| context.put_record(store, key, Some(record)))
     }
 }

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The response to `GET /v1/journals`.
@@ -53,6 +55,10 @@ pub struct RemainderCounts {
     /// The table's shape, if the active version declares the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<u16>,
+    /// The source tables and their shapes, if the counts are those of a reverted move. A cutover can transfer the values
+    /// if the target uses the same shapes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sources: BTreeMap<String, u16>,
     /// Whether the counts are incomplete, because rows are still being converted after a revert.
     pub converting: bool,
 }

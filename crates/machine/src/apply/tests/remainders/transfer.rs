@@ -45,7 +45,8 @@ fn clusters(keys: &[&str], currency: &str) -> (Shop, Shop) {
 impl Shop {
     /// Starts a migration that has caught up. The tests write the rows to both clusters.
     fn follow(&mut self, source: &Shop) {
-        let mut plan = fixtures::plan(vec![fixtures::table("orders", "orders")]);
+        let tables = self.catalog().active_version("notes").unwrap().manifest.tables.iter();
+        let mut plan = fixtures::plan(tables.map(|it| fixtures::table(&it.name, &it.name)).collect());
         (plan.cluster, plan.since) = (source.catalog().cluster.id, Some(Index(1)));
         fixtures::planned(self.run.control(Body::PlanMigration(plan)));
     }
@@ -243,4 +244,94 @@ fn target_preserves_undeclared_fields() {
     target.cut_over(&mut source);
     target.put("orders", "k", json!({"a": 2}));
     assert_eq!(target.rows("orders")["k"], json!({"a": 2, "b": 1}));
+}
+
+/// Returns a move that also converts its rows.
+fn moved() -> Layout {
+    let renamed = table_move("orders", "sales", programs("", ""), programs("", ""));
+    Layout::new(&[table("sales", 2, &[1])], &[renamed])
+}
+
+#[test]
+fn target_restores_values_of_a_move() {
+    let (mut source, mut target) = (cluster(7, LEVEL_MAX), cluster(9, LEVEL_MAX));
+    source.upgrade(&moved());
+    for key in ["a", "b", "deleted"] {
+        source.put("sales", key, json!({"status": "screening", "currency": "JPY"}));
+        target.put("orders", key, json!({"status": "paying"}));
+    }
+    source.revert();
+    target.cut_over(&mut source);
+    assert_eq!(target.retained(Purpose::Reverted), source.retained(Purpose::Reverted));
+    target.write(json!([
+        ["orders", "a", {"status": "sold"}],
+        ["orders", "b", {"status": "paying", "n": 1}],
+        ["orders", "deleted", null],
+        ["orders", "deleted", {"status": "paying"}]
+    ]));
+    target.deploy(&moved());
+    let rows = json!({
+        "a": {"status": "sold", "currency": "JPY"},
+        "b": {"status": "screening", "currency": "JPY", "n": 1},
+        "deleted": {"status": "paying", "currency": "USD"},
+    });
+    assert_eq!(target.rows("sales"), rows);
+    assert_eq!(target.retained(Purpose::Displaced), [SCREENING]);
+}
+
+#[test]
+fn target_restores_keys_of_a_move() {
+    let rekeyed = super::moves::rekeyed();
+    let [mut source, mut target] = [7, 9].map(|id| {
+        let mut shop = super::moves::shop(&["users"]);
+        (shop.run, shop.version) = (Run::of(ClusterId(id), LEVEL_MAX), 0);
+        shop.upgrade(&super::moves::layout(&["users"], &[]));
+        shop
+    });
+    source.upgrade(&rekeyed);
+    source.write(json!([
+        ["users", "pinned", {"id": "1"}],
+        ["users", "rekeyed", {"id": "2"}],
+        ["users", "orphan", {"n": 1}],
+        ["users", "expiring", {"n": 2}],
+        ["/until/users", "expiring", 10_000]
+    ]));
+    source.revert();
+    target.write(json!([["users", "1", {"id": "1"}], ["users", "2", {"id": "2"}]]));
+    target.cut_over(&mut source);
+    target.write(json!([["users", "1", {"id": "1", "n": 3}], ["users", "2", {"id": "2", "uuid": "u2"}]]));
+    target.run_timers(10_000);
+    target.deploy(&rekeyed);
+    assert_eq!(
+        target.rows("users"),
+        json!({"pinned": {"id": "1", "n": 3}, "u2": {"id": "2", "uuid": "u2"}, "orphan": {"n": 1}})
+    );
+}
+
+#[test]
+fn reverse_takeover_replaces_outdated_groups() {
+    let (mut source, mut target) = (cluster(7, LEVEL_MAX), cluster(9, LEVEL_MAX));
+    source.upgrade(&moved());
+    source.put("sales", "a", json!({"status": "paying", "currency": "JPY"}));
+    target.put("orders", "a", json!({"status": "paying"}));
+    source.revert();
+    target.cut_over(&mut source);
+    target.upgrade(&moved());
+    target.put("sales", "a", json!({"status": "paying", "currency": "USD"}));
+    target.revert();
+    source.cut_over(&mut target);
+    source.upgrade(&moved());
+    assert_eq!(source.rows("sales")["a"]["currency"], "USD");
+}
+
+#[test]
+fn failing_conversion_displaces_nothing() {
+    let mut shop = cluster(7, LEVEL_MAX);
+    shop.upgrade(&moved());
+    shop.put("sales", "a", json!({"status": "screening", "currency": "JPY"}));
+    shop.revert();
+    shop.code.migrate = Rc::new(|version, shapes, row| migrate(version, shapes, row).filter(|_| version != 2));
+    shop.put("orders", "a", json!({"status": "sold"}));
+    shop.upgrade(&moved());
+    assert_eq!(shop.rows("sales"), json!({"a": {"status": "sold", "currency": "JPY"}}));
 }

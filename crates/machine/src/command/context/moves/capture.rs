@@ -100,6 +100,7 @@ impl<'a> CommandContext<'a> {
             sources,
             items: patch::difference(actual.as_deref(), derived.as_deref()),
             expiry: (actual.is_some() && expiry.actual != expiry.derived).then_some(expiry),
+            anchor: None,
             is_rewritten: false,
         };
         self.insert_group(store, &group)

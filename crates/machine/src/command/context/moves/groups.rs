@@ -1,28 +1,18 @@
 //! Groups: the remainders of a move's target rows, stored under their source rows.
 //!
 //! A revert deletes the target tables. Each write of the new version therefore records what the moves could not derive
-//! from the source rows (`capture.rs`), and the next upgrade applies that again (`restore.rs`). This file stores the
-//! groups, and updates them when the old version writes a source row.
+//! from the source rows (`capture.rs`), and the next upgrade applies that again (`restore.rs`). Writes of the old
+//! version update the groups (`updates.rs`). This file stores them.
 
 use bytes::Bytes;
 
 use super::DirectedMove;
 use crate::command::context::remainders::attempt;
 use crate::command::context::{CommandContext, RowId};
+use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::{Group, Source};
-use crate::tables::model::remainders::{Store, patch};
 use crate::tables::model::timers::owner_of_rows;
 use crate::{Misuse, Row, TableId};
-
-/// A group, and the results of its moves before one of its source rows is written.
-pub(crate) struct PendingGroup<'a> {
-    store: &'a Store,
-    directed: DirectedMove<'a>,
-    group: Group,
-    /// The derived document, or `None` if a program fails.
-    document: Option<Option<Bytes>>,
-    key: Option<Bytes>,
-}
 
 /// Returns the location of the displaced values of a target row that has no source row to hold them.
 pub(super) fn orphan<'r>(store: &'r Store, key: &'r [u8]) -> RowId<'r> {
@@ -93,6 +83,20 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         self.write_group(store, group, true)
+    }
+
+    /// Inserts a group from another cluster, in place of the groups that its source rows have.
+    pub(crate) fn adopt_group(&mut self, store: &Store, group: &Group, has_sources: bool) -> Result<(), Misuse> {
+        // Source rows that had expired are not copied.
+        if has_sources && !self.any_exists(&group.sources)? {
+            return Ok(());
+        }
+        for (table, key) in &group.sources {
+            if let Some(known) = self.group_of(store, *table, key)? {
+                self.remove_group(store, &known)?;
+            }
+        }
+        self.insert_group(store, group)
     }
 
     pub(super) fn remove_group(&mut self, store: &Store, group: &Group) -> Result<(), Misuse> {
@@ -189,93 +193,4 @@ impl<'a> CommandContext<'a> {
         };
         Ok(attempt(self.target_key(directed, key, &document))?.flatten())
     }
-
-    /// Evaluates the groups of a source row that is about to be written.
-    pub(in crate::command::context) fn groups_before_write(
-        &mut self,
-        at: RowId<'_>,
-    ) -> Result<Vec<PendingGroup<'a>>, Misuse> {
-        let mut pending = Vec::new();
-        for store in self.stores() {
-            let mut moves = store.moves().into_iter().flat_map(|it| DirectedMove::all(it, false));
-            let Some(directed) = moves.find(|one| one.stored_move().from == at.id) else {
-                continue;
-            };
-            // A write that is propagated back comes from the target table itself, whose groups are captured afterwards.
-            if store.target().is_some() && self.tables.name(at.id).is_none() {
-                continue;
-            }
-            if let Some(group) = self.group_of(store, at.id, at.key)? {
-                pending.push(PendingGroup {
-                    document: attempt(self.derived_document(directed, &group.sources))?,
-                    key: self.derived_key(directed, at.key)?,
-                    store,
-                    directed,
-                    group,
-                });
-            }
-        }
-        Ok(pending)
-    }
-
-    /// Displaces the values of a group that the write to its source row `at` has overwritten.
-    pub(in crate::command::context) fn update_group(
-        &mut self,
-        at: RowId<'_>,
-        pending: PendingGroup<'a>,
-    ) -> Result<(), Misuse> {
-        let PendingGroup {
-            store,
-            directed,
-            mut group,
-            ..
-        } = pending;
-        let source = (at.id, Bytes::copy_from_slice(at.key));
-        let indexing = self.indexing.get_or_insert_default();
-        indexing.propagation.regrouped.extend(group.sources.iter().cloned());
-        // The backfill can have restored the whole group through another source row, before it links this one.
-        if store.target().is_some() {
-            indexing.moved.extend(group.sources.iter().cloned());
-        }
-        self.remove_group(store, &group)?;
-        let exists = self.row(at.id, at.key)?.is_some();
-        let key = self.derived_key(directed, at.key)?;
-        let one = directed.stored_move();
-        if one.is_linked && (!exists || key != pending.key) {
-            match key.filter(|_| exists && group.sources.len() == 1 && !group.is_absent()) {
-                Some(key) => (group.key, group.is_pinned) = (key, false),
-                None => group.sources.retain(|other| *other != source),
-            }
-        } else if exists && one.is_linked && one.spec.is_whole() && group.is_absent() {
-            // The row belongs to another target table for as long as its key does not change.
-            return self.insert_group(store, &group);
-        }
-        let has_sources = self.any_exists(&group.sources)?;
-        let after = attempt(self.derived_document(directed, &group.sources))?;
-        let displaced = match pending.document.zip(after).filter(|_| has_sources) {
-            Some((before, after)) => rebase_group(&mut group, before, after),
-            None => std::mem::take(&mut group.items),
-        };
-        if exists {
-            self.displace(at, &store.table, store.version, &displaced)?;
-        }
-        if has_sources {
-            self.insert_group(store, &group)?;
-        }
-        Ok(())
-    }
-}
-
-/// Updates a group whose derived document changes from `before` to `after`. Returns the displaced values.
-pub(super) fn rebase_group(group: &mut Group, before: Option<Bytes>, after: Option<Bytes>) -> Vec<patch::Item> {
-    let mut displaced = Vec::new();
-    if patch::is_equal(before.as_deref(), after.as_deref()) {
-        return displaced;
-    }
-    let actual = patch::restore(before.clone(), &group.items, &mut displaced);
-    let split = patch::split(actual.as_deref(), before.as_deref(), after.as_deref());
-    displaced.extend(split.displaced);
-    // Writing a row replaces its expiry time.
-    (group.items, group.expiry, group.is_rewritten) = (split.kept, None, true);
-    displaced
 }

@@ -8,6 +8,7 @@ mod partial;
 mod restore;
 mod reverse;
 mod schemas;
+mod updates;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -262,6 +263,9 @@ impl<'a> CommandContext<'a> {
     }
 
     fn try_propagate(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        if !directed.back {
+            self.resolve_anchor(directed, key)?;
+        }
         let document = self.document_at(directed, !directed.back, self.tables.version, key)?;
         let exists = document.is_some();
         let place = if directed.stored_move().is_linked {

@@ -4,7 +4,8 @@
 use bytes::Bytes;
 
 use super::DirectedMove;
-use super::groups::{orphan, rebase_group};
+use super::groups::orphan;
+use super::updates::rebase_group;
 use crate::command::context::remainders::attempt;
 use crate::command::context::{CommandContext, RowId};
 use crate::tables::model::remainders::rows::Group;

@@ -95,7 +95,7 @@ impl<'a> CommandContext<'a> {
             }
         }
         self.effects.writes.insert(at.id, at.key, row);
-        groups.into_iter().try_for_each(|group| self.update_group(at, group))
+        groups.into_iter().try_for_each(|group| self.update_group(group))
     }
 
     pub(super) fn record<T: Codec>(&self, store: &Store, key: &[u8]) -> Result<Option<T>, Misuse> {

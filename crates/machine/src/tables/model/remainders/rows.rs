@@ -90,6 +90,9 @@ pub(crate) struct Group {
     pub(crate) sources: Vec<Source>,
     pub(crate) items: Vec<Item>,
     pub(crate) expiry: Option<Expiry>,
+    /// The source rows that the items refer to, if those are not the stored rows. It is set if the programs fail or are
+    /// missing, so that the next version with this layout can determine which values were overwritten.
+    pub(crate) anchor: Option<Vec<SourceRow>>,
     pub(crate) is_rewritten: bool,
 }
 record!(Group {
@@ -98,7 +101,23 @@ record!(Group {
     sources,
     items,
     expiry,
+    anchor,
     is_rewritten
+});
+
+/// A copy of a source row of a [`Group`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SourceRow {
+    pub(crate) table: TableId,
+    pub(crate) key: Bytes,
+    pub(crate) shape: Shape,
+    pub(crate) document: Bytes,
+}
+record!(SourceRow {
+    table,
+    key,
+    shape,
+    document
 });
 
 /// The expiry time of a target row, where it differs from the time that is derived from the source rows.

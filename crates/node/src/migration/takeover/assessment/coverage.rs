@@ -26,8 +26,8 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
     let Assessment { catalog, plan, .. } = assessment;
     let can_accept = catalog.has(Feature::Remainders);
     for counts in &source.remainders {
-        let shape = catalog.shape_for_remainders(plan.cluster, &counts.application, &counts.table);
-        findings.extend(remainders(counts, shape, can_accept));
+        let shape_of = |table: &str| catalog.shape_for_remainders(plan.cluster, &counts.application, table);
+        findings.extend(remainders(counts, &shape_of, can_accept));
         findings.extend(unconverted(counts).map(|mut finding| {
             if can_accept && assessment.excludes(&finding.name) {
                 finding.status = FindingStatus::Accepted;
@@ -121,17 +121,27 @@ fn unconverted(counts: &RemainderCounts) -> Option<Finding> {
     })
 }
 
-/// Reports the remainders that stay behind, given the shape in which this cluster adopts them. The source does not hand
-/// over to a cluster whose level predates them.
-fn remainders(counts: &RemainderCounts, shape: Result<Shape, &str>, can_accept: bool) -> Option<Finding> {
-    let (adopted, reason) = match shape {
-        Err(reason) => (0, reason),
-        Ok(shape) if counts.shape != Some(shape.0) => (counts.displaced, "the target uses another shape"),
-        Ok(_) => (
-            counts.displaced.saturating_add(counts.reverted),
-            "they belong to a reverted move or a retained table",
-        ),
-    };
+/// Returns the shape in which this cluster adopts a table's remainders, or the reason why it does not.
+type ShapeOf<'a> = &'a dyn Fn(&str) -> Result<Shape, &'static str>;
+
+/// Returns the number of remainders that this cluster adopts, and the reason why any others stay behind.
+fn adopted(counts: &RemainderCounts, shape_of: ShapeOf<'_>) -> (u64, &'static str) {
+    let own = (counts.sources.is_empty()).then_some((&counts.table, counts.shape));
+    let sources = counts.sources.iter().map(|(table, shape)| (table, Some(*shape)));
+    for (table, shape) in sources.chain(own) {
+        match shape_of(table) {
+            Err(reason) => return (0, reason),
+            Ok(own) if shape != Some(own.0) => return (counts.displaced, "the target uses another shape"),
+            Ok(_) => {}
+        }
+    }
+    let count = counts.displaced.saturating_add(counts.reverted);
+    (count, "they belong to a retained table, or to a move that is running")
+}
+
+/// Reports the remainders that stay behind. The source does not hand over to a cluster whose level predates them.
+fn remainders(counts: &RemainderCounts, shape_of: ShapeOf<'_>, can_accept: bool) -> Option<Finding> {
+    let (adopted, reason) = adopted(counts, shape_of);
     let count = counts.count.checked_sub(adopted).filter(|count| *count > 0)?;
     let table = format!("{}.{}", counts.application, counts.table);
     let message =
@@ -210,7 +220,7 @@ mod tests {
         let mut omitted = RemainderCounts::default();
         (omitted.application, omitted.table, omitted.count) = ("shop".into(), "orders".into(), 2);
         for (can_accept, status) in [(true, FindingStatus::Loss), (false, FindingStatus::Blocked)] {
-            let finding = remainders(&omitted, Err("it is mapped"), can_accept).unwrap();
+            let finding = remainders(&omitted, &|_| Err("it is mapped"), can_accept).unwrap();
             assert_eq!((finding.status, finding.count), (status, Some(2)));
             assert_eq!(accepts("shop.orders:remainders", &finding), can_accept);
         }
@@ -223,9 +233,26 @@ mod tests {
         for (count, shape, lost) in [(3, 1, None), (3, 2, Some(2)), (7, 1, Some(4))] {
             counts.count = count;
             assert_eq!(
-                remainders(&counts, Ok(Shape(shape)), true).and_then(|it| it.count),
+                remainders(&counts, &|_| Ok(Shape(shape)), true).and_then(|it| it.count),
                 lost
             );
+        }
+    }
+
+    #[test]
+    fn moved_values_need_every_source_table() {
+        let mut counts = RemainderCounts::default();
+        (counts.table, counts.count, counts.reverted) = ("merged".into(), 2, 2);
+        counts.sources = [("codes".into(), 1), ("users".into(), 1)].into();
+        for (missing, lost) in [("merged", None), ("users", Some(2))] {
+            let shape_of = |table: &str| {
+                if table == missing {
+                    Err("not copied")
+                } else {
+                    Ok(Shape(1))
+                }
+            };
+            assert_eq!(remainders(&counts, &shape_of, true).and_then(|it| it.count), lost);
         }
     }
 

@@ -1,0 +1,247 @@
+//! Updates groups when the old version writes their source rows. See `groups.rs`.
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use super::groups::orphan;
+use crate::command::context::remainders::attempt;
+use crate::command::context::{CommandContext, RowId};
+use crate::tables::model::remainders::rows::{Group, Source, SourceRow};
+use crate::tables::model::remainders::{Store, patch};
+use crate::{Misuse, TableId};
+
+/// A group whose values may have been overwritten.
+pub(crate) struct PendingGroup<'a> {
+    store: &'a Store,
+    directed: DirectedMove<'a>,
+    group: Group,
+    /// The source rows that the group's values refer to.
+    before: Vec<SourceRow>,
+}
+
+fn row_of(rows: &[SourceRow], table: TableId) -> Option<&SourceRow> {
+    rows.iter().find(|row| row.table == table)
+}
+
+impl<'a> CommandContext<'a> {
+    /// Returns the groups of a source row that is about to be written.
+    pub(in crate::command::context) fn groups_before_write(
+        &mut self,
+        at: RowId<'_>,
+    ) -> Result<Vec<PendingGroup<'a>>, Misuse> {
+        let mut pending = Vec::new();
+        for store in self.stores() {
+            let mut moves = store.moves().into_iter().flat_map(|it| DirectedMove::all(it, false));
+            let Some(directed) = moves.find(|one| one.stored_move().from == at.id) else {
+                continue;
+            };
+            // A write that is propagated back comes from the target table itself, whose groups are captured afterwards.
+            if store.target().is_some() && self.tables.name(at.id).is_none() {
+                continue;
+            }
+            if let Some(group) = self.group_of(store, at.id, at.key)? {
+                let before = match group.anchor.clone() {
+                    Some(anchor) => anchor,
+                    None => self.source_rows(directed, &group.sources)?,
+                };
+                pending.push(PendingGroup {
+                    store,
+                    directed,
+                    group,
+                    before,
+                });
+            }
+        }
+        Ok(pending)
+    }
+
+    /// Displaces the values of a group that a write to one of its source rows has overwritten. If the programs cannot
+    /// decide that, the decision is left to the next version with the group's layout.
+    pub(in crate::command::context) fn update_group(&mut self, pending: PendingGroup<'a>) -> Result<(), Misuse> {
+        let indexing = self.indexing.get_or_insert_default();
+        let sources = pending.group.sources.iter().cloned();
+        indexing.propagation.regrouped.extend(sources.clone());
+        // The backfill can have restored the whole group through another source row, before it links this one.
+        if pending.store.target().is_some() {
+            indexing.moved.extend(sources);
+        }
+        self.reconcile(pending, true)
+    }
+
+    /// Makes the decision that [`Self::update_group`] has left open, for a source row that is being moved.
+    pub(super) fn resolve_anchor(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        let Some(store) = self.group_store(directed) else {
+            return Ok(());
+        };
+        let group = self.group_of(store, directed.stored_move().from, key)?;
+        let Some((before, group)) = group.and_then(|group| Some((group.anchor.clone()?, group))) else {
+            return Ok(());
+        };
+        // A row that cannot be moved blocks the switch, and is examined again when it is repaired.
+        if attempt(self.derived_document(directed, &group.sources))?.is_none() {
+            return Ok(());
+        }
+        let pending = PendingGroup {
+            store,
+            directed,
+            group,
+            before,
+        };
+        self.reconcile(pending, false)
+    }
+
+    fn reconcile(&mut self, pending: PendingGroup<'a>, may_defer: bool) -> Result<(), Misuse> {
+        let PendingGroup {
+            store,
+            directed,
+            mut group,
+            before,
+        } = pending;
+        let mut after = self.source_rows(directed, &group.sources)?;
+        self.remove_group(store, &group)?;
+        if after == before {
+            group.anchor = None;
+            return self.insert_group(store, &group);
+        }
+        let (old, mut new) = (self.derive(directed, &before)?, self.derive(directed, &after)?);
+        // An anchor must not outlive a row that it copies.
+        let is_deletion = before.iter().any(|row| row_of(&after, row.table).is_none());
+        if may_defer && !is_deletion && (old.is_none() || new.is_none()) {
+            // Writing a row replaces its expiry time.
+            (group.anchor, group.expiry, group.is_rewritten) = (Some(before), None, true);
+            return self.insert_group(store, &group);
+        }
+        group.anchor = None;
+        let is_changed = |table: TableId| row_of(&before, table) != row_of(&after, table);
+        // The values of a deleted part are deleted with it, unless it is unknown which values those are.
+        let holder = after.iter().find(|row| is_changed(row.table) || old.is_none()).cloned();
+        let changed = directed
+            .sharing_target()
+            .filter(|one| is_changed(one.stored_move().from));
+        for one in changed.filter(|one| one.stored_move().is_linked) {
+            let is_routed = self.update_link(one, &mut group, &before, &after)?;
+            if is_routed {
+                return self.insert_group(store, &group);
+            }
+        }
+        let count = after.len();
+        after.retain(|row| group.sources.iter().any(|(table, _)| *table == row.table));
+        if after.len() < count {
+            new = self.derive(directed, &after)?;
+        }
+        let displaced = match old.zip(new).filter(|_| !after.is_empty()) {
+            Some((old, new)) => rebase_group(&mut group, old, new),
+            None => std::mem::take(&mut group.items),
+        };
+        if let Some(row) = holder {
+            let at = RowId::new(&store.table, row.table, &row.key);
+            self.displace(at, &store.table, store.version, &displaced)?;
+            if before.is_empty() {
+                self.copy_displaced_values(orphan(store, &group.key), at)?;
+                self.delete_displaced(store.id, &group.key)?;
+            }
+        }
+        if after.is_empty() {
+            return Ok(());
+        }
+        self.insert_group(store, &group)
+    }
+
+    /// Changes the key of a group, or removes a source row from it, if that row's target key has changed. Returns
+    /// whether the row still belongs to another target table, so that the group is unaffected.
+    fn update_link(
+        &mut self,
+        one: DirectedMove<'a>,
+        group: &mut Group,
+        before: &[SourceRow],
+        after: &[SourceRow],
+    ) -> Result<bool, Misuse> {
+        let table = one.stored_move().from;
+        let Some(row) = row_of(after, table) else {
+            group.sources.retain(|(other, _)| *other != table);
+            return Ok(false);
+        };
+        let key = self.key_for(one, Some(row))?;
+        if one.direction().key.is_none() || key == self.key_for(one, row_of(before, table))? {
+            return Ok(one.stored_move().spec.is_whole() && group.is_absent());
+        }
+        match key.filter(|_| group.sources.len() == 1 && !group.is_absent()) {
+            Some(key) => (group.key, group.is_pinned) = (key, false),
+            None => group.sources.retain(|(other, _)| *other != table),
+        }
+        Ok(false)
+    }
+
+    /// Returns the existing rows among `sources`, if possible in the shape that the moves read.
+    fn source_rows(&mut self, directed: DirectedMove<'a>, sources: &[Source]) -> Result<Vec<SourceRow>, Misuse> {
+        let (reader, mut rows) = (self.tables.before.unwrap_or(self.tables.version), Vec::new());
+        for one in directed.sharing_target() {
+            let (source, _) = one.sides();
+            if let Some((table, key)) = sources.iter().find(|(table, _)| *table == source.id).cloned()
+                && let Some(row) = self.row(table, &key)?
+            {
+                let read = attempt(self.read_as(reader, one.source(&key), &row, source.shape))?;
+                let (shape, document) = read.map_or((row.shape, row.document), |it| (source.shape, it));
+                rows.push(SourceRow {
+                    table,
+                    key,
+                    shape,
+                    document,
+                });
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Returns a source row as the programs of its move see it.
+    fn program_document(&mut self, one: DirectedMove<'a>, row: &SourceRow) -> Result<Bytes, Misuse> {
+        let (reader, (source, _)) = (self.tables.before.unwrap_or(self.tables.version), one.sides());
+        let document = if row.shape == source.shape {
+            row.document.clone()
+        } else {
+            self.convert(reader, source.name, &row.key, &row.document, row.shape, source.shape)?
+        };
+        self.in_later_shape(one, &row.key, document, true)
+    }
+
+    /// Returns the target key of a source row. Returns `None` if there is none, or if a program fails.
+    fn key_for(&mut self, one: DirectedMove<'a>, row: Option<&SourceRow>) -> Result<Option<Bytes>, Misuse> {
+        let Some(row) = row else {
+            return Ok(None);
+        };
+        let key = (self.program_document(one, row)).and_then(|document| self.target_key(one, &row.key, &document));
+        Ok(attempt(key)?.flatten())
+    }
+
+    /// Returns the result of moving `rows` into an empty table, or `None` if a program fails or is missing.
+    fn derive(&mut self, directed: DirectedMove<'a>, rows: &[SourceRow]) -> Result<Option<Option<Bytes>>, Misuse> {
+        let has_programs = self.tables.other_version(directed.moving.to).is_some();
+        let mut derived = None;
+        for one in directed.sharing_target() {
+            let Some(row) = row_of(rows, one.stored_move().from) else {
+                continue;
+            };
+            let moved = (self.program_document(one, row))
+                .and_then(|document| self.moved_document(one, &row.key, Some(document), derived.as_deref()));
+            match attempt(moved)? {
+                Some(moved) if has_programs || one.direction().key.is_none() => derived = moved,
+                Some(_) | None => return Ok(None),
+            }
+        }
+        Ok(Some(derived))
+    }
+}
+
+/// Updates a group whose derived document changes from `before` to `after`. Returns the displaced values.
+pub(super) fn rebase_group(group: &mut Group, before: Option<Bytes>, after: Option<Bytes>) -> Vec<patch::Item> {
+    let mut displaced = Vec::new();
+    if patch::is_equal(before.as_deref(), after.as_deref()) {
+        return displaced;
+    }
+    let actual = patch::restore(before.clone(), &group.items, &mut displaced);
+    let split = patch::split(actual.as_deref(), before.as_deref(), after.as_deref());
+    displaced.extend(split.displaced);
+    // Writing a row replaces its expiry time.
+    (group.items, group.expiry, group.is_rewritten) = (split.kept, None, true);
+    displaced
+}
