@@ -162,7 +162,7 @@ impl Instances {
         };
         let mut instance = match slot.take() {
             Some(instance) => instance,
-            None => Box::new(Instance::fresh(&self.module)?),
+            None => Box::new(Instance::fresh(&self.module, Function::of(call))?),
         };
         let outcome = instance.call(call, context)?;
         let fuel_spent = instance.fuel_spent();

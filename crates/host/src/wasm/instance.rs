@@ -7,6 +7,7 @@ use wasmtime::{
 use super::abi::{Function, Input, Output};
 use super::costs::ABI_VERSION;
 use super::guest::{Aborted, Guest, Handles};
+use super::heap::HeapReset;
 use super::module::Exports;
 use super::{Module, lend, messages};
 use crate::PrepareError;
@@ -26,6 +27,8 @@ pub(crate) struct Instance {
 
 /// The store and handles with which the guest runs.
 struct Sandbox {
+    /// This must be dropped before `store`.
+    heap: Option<HeapReset>,
     store: Store<Guest>,
     handles: Handles,
     /// The address of the guest's log and panic messages, if it exports one.
@@ -90,18 +93,22 @@ impl CallAbort {
 }
 
 impl Instance {
-    /// Creates an instance and runs its start function.
+    /// Creates an instance for one kind of call, and runs its start function.
     ///
     /// # Errors
     /// Fails if this machine cannot create the instance, or if the start function traps although it passed the
     /// self-test.
-    pub(crate) fn fresh(module: &Module) -> Result<Instance, CallError> {
-        Instance::start(module).map_err(|ending| match ending {
+    pub(crate) fn fresh(module: &Module, function: Function) -> Result<Instance, CallError> {
+        let mut instance = Instance::start(module).map_err(|ending| match ending {
             CallAbort::Engine(text) => CallError::Engine(text),
             CallAbort::Trap(trap) => CallError::Engine(format!(
                 "an application's start function trapped ({trap:?}), although it passed the module's self-test"
             )),
-        })
+        })?;
+        // Conversions are short and numerous, and change few pages.
+        let prologue = module.prologue.filter(|_| function == Function::Migrate);
+        instance.sandbox.heap = prologue.map(HeapReset::new);
+        Ok(instance)
     }
 
     /// Runs the checks that need no command: instantiation, `abi_version` and `buffer`.
@@ -194,6 +201,9 @@ impl Instance {
         let input = Input::of(call, &mut self.head).ok_or_else(too_long)?;
         let length = u32::try_from(input.bytes()).map_err(|_| too_long())?;
         sandbox.refuel()?;
+        if let Some(heap) = &mut sandbox.heap {
+            heap.run(sandbox.handles.memory, &mut sandbox.store);
+        }
         let (pointer, _) = sandbox.enter(&functions.buffer, length)?;
         sandbox.fill(pointer, &input)?;
 
@@ -233,6 +243,7 @@ impl Instance {
         let messages = messages.transpose()?.and_then(|address| address.get(&mut store).i32());
         store.data_mut().handles = Some(handles);
         let mut sandbox = Sandbox {
+            heap: None,
             store,
             handles,
             messages: messages.map(i32::cast_unsigned),
@@ -336,6 +347,9 @@ impl Sandbox {
             .checked_add(input.bytes())
             .and_then(|end| self.handles.memory.data_mut(&mut self.store).get_mut(start..end))
             .ok_or(CallAbort::Trap(Trap::Guest))?;
+        if let Some(heap) = &self.heap {
+            heap.prepare_write(start..start + buffer.len());
+        }
         let (head, rest) = buffer.split_at_mut(input.head.len());
         head.copy_from_slice(input.head);
         rest.copy_from_slice(input.rest);

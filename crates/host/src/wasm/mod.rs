@@ -10,6 +10,7 @@ mod code_cache;
 mod costs;
 mod engine;
 mod guest;
+mod heap;
 mod imports;
 mod instance;
 mod lend;

@@ -4,6 +4,7 @@ use wasmtime::{InstancePre, ModuleExport};
 use super::code_cache::{CacheEntry, CacheLookup, Key};
 use super::engine::{Engine, with_guest_stack};
 use super::guest::Guest;
+use super::heap::Prologue;
 use super::meter::{BUDGET_GLOBAL, DEPTH_GLOBAL, START_EXPORT};
 use super::names::Names;
 use super::{Instance, instrument, messages};
@@ -19,6 +20,8 @@ pub(crate) struct Module {
     pub(super) exports: Exports,
     /// Function names, for backtraces.
     pub(super) names: Names,
+    /// The start of `buffer`, if it restores a snapshot.
+    pub(super) prologue: Option<Prologue>,
     instrumented: Digest,
 }
 
@@ -87,9 +90,9 @@ impl Module {
         Key::new(&self.engine.wasmtime, owner, self.instrumented)
     }
 
-    /// Adds the function names of the uploaded module, and runs the self-test.
+    /// Adds the function names and the prologue of the uploaded module, and runs the self-test.
     fn tested(mut self, source: &[u8]) -> Result<Module, PrepareError> {
-        self.names = Names::of(source);
+        (self.names, self.prologue) = (Names::of(source), Prologue::of(source));
         with_guest_stack(|| Instance::self_test(&self))?;
         Ok(self)
     }
@@ -132,6 +135,7 @@ impl Module {
             pre,
             exports,
             names: Names::default(),
+            prologue: None,
             instrumented,
         })
     }

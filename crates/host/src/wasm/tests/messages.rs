@@ -17,7 +17,7 @@ const MESSAGES: &str = r#"(global (export "app_1_messages") i32 (i32.const 60000
 fn run(text: &str) -> (CallOutcome, Diagnostics) {
     let module = Module::prepare(&wat::parse_str(text).expect("valid WAT")).expect("accepted");
     with_guest_stack(|| {
-        let mut instance = Instance::fresh(&module).expect("instantiates");
+        let mut instance = Instance::fresh(&module, crate::wasm::Function::Apply).expect("instantiates");
         let outcome = instance.call(&apply(b""), &mut Memory::default()).expect("called");
         let diagnostics = instance.diagnostics(&outcome, &module);
         (outcome, diagnostics)

@@ -1,6 +1,7 @@
 //! Tests with small guests in WebAssembly text format, called as the state machine calls them.
 
 mod cached;
+mod heap;
 mod imports;
 mod instances;
 mod messages;

@@ -196,7 +196,7 @@ fn native_stack_overflow_is_engine_error() {
     let metered = instrument(&bytes).expect("accepted");
     let module = Module::compile(&engine, &metered).expect("compiles");
     let called = with_guest_stack(|| {
-        let mut instance = Instance::fresh(&module).expect("instantiates");
+        let mut instance = Instance::fresh(&module, crate::wasm::Function::Apply).expect("instantiates");
         instance.call(&apply(b""), &mut Memory::default())
     });
     assert!(
