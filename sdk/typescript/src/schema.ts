@@ -18,7 +18,7 @@ type ObjectOf<F extends Fields> = Merged<
 /** Returns a description of the problem, or an array that contains the value to use. */
 type Refinement = (value: never, isWritten: boolean) => string | [unknown];
 
-type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes" | "isOpaque">>;
+type Traits = Partial<Pick<Schema<unknown>, "isOptional" | "isBytes" | "isOpaque" | "isRefined">>;
 
 /** A schema of another library, such as Zod. See https://standardschema.dev. */
 interface StandardSchema<T> {
@@ -42,6 +42,8 @@ export class Schema<T> {
   readonly isBytes: boolean;
   /** Whether the schema contains one of a library that does not provide JSON Schemas. */
   readonly isOpaque: boolean;
+  /** Whether the schema contains a condition of `refine`, which its JSON Schema does not show. */
+  readonly isRefined: boolean;
   /** Returns the JSON Schema. */
   readonly toJSON: () => JsonSchema;
 
@@ -49,13 +51,14 @@ export class Schema<T> {
   constructor(
     handle: number,
     toJSON: () => JsonSchema,
-    { isOptional = false, isBytes = false, isOpaque = false }: Traits = {},
+    { isOptional = false, isBytes = false, isOpaque = false, isRefined = false }: Traits = {},
   ) {
     this.handle = handle;
     this.toJSON = toJSON;
     this.isOptional = isOptional;
     this.isBytes = isBytes;
     this.isOpaque = isOpaque;
+    this.isRefined = isRefined;
   }
 
   /** Allows a field to be absent, or a payload to be empty. */
@@ -79,7 +82,8 @@ export class Schema<T> {
 
   /** Rejects the values for which `accepts` returns false. The JSON Schema does not include this condition. */
   refine(accepts: (value: Exclude<T, undefined>) => boolean, problem: string): Schema<T> {
-    return refined(this, (value) => (accepts(value) ? [value] : problem), this.toJSON);
+    const { handle } = refined(this, (value) => (accepts(value) ? [value] : problem), this.toJSON);
+    return new Schema(handle, this.toJSON, { ...this, isRefined: true });
   }
 
   /** Parses and validates JSON without rounding integers. Throws a `TypeError` if it does not match. */
@@ -110,7 +114,7 @@ function define(
 }
 
 function containing(...inner: Schema<unknown>[]): Traits {
-  return { isOpaque: inner.some(({ isOpaque }) => isOpaque) };
+  return { isOpaque: inner.some(({ isOpaque }) => isOpaque), isRefined: inner.some(({ isRefined }) => isRefined) };
 }
 
 function refined<T>(inner: Schema<unknown>, refinement: Refinement, toJSON: () => JsonSchema): Schema<T> {

@@ -110,7 +110,13 @@ test("row schema describes stored rows", () => {
     type: "object",
     properties: { name: { type: "string" }, n: { type: "number", default: 1 } },
     required: ["name"],
+    "x-decoder": "typescript",
   });
+});
+
+test("row schema reports nested conditions", () => {
+  const files = build("", 'tables: [table("t", s.object({ n: s.array(s.integer().refine((n) => n > 0, "positive")) }))]');
+  assert.equal(JSON.parse(files.get("schemas/tables/t.json") ?? "")["x-refined"], true);
 });
 
 test("oversized row schemas are omitted with a warning", () => {

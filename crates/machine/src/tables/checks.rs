@@ -107,7 +107,7 @@ pub(crate) fn needs_check(
         return true;
     }
     // Even a compatible schema can declare a name under which rows hold a reverted or dropped field of another type.
-    schema.is_some() && schema != catalog.row_schema(name, from, &table.name)
+    schema.is_some_and(|it| it.parsed().is_refined || schema != catalog.row_schema(name, from, &table.name))
 }
 
 /// Returns whether a check waits for an operator. The target rows of a merge are incomplete until all of its moves have

@@ -81,8 +81,11 @@ function commandSection(name: string, versions: Commands, files: Map<string, str
 function addRowSchemas(app: Description, files: Map<string, string>, warn?: Warn): Map<string, string> {
   const paths = new Map<string, string>();
   let total = 0;
-  for (const { name, schema, describesRows } of app.tables) {
-    if (!describesRows || Object.keys(schema).every((keyword) => keyword === "description")) continue;
+  for (const { name, schema: declared, describesRows, isRefined } of app.tables) {
+    const isFreeForm = !isRefined && Object.keys(declared).every((keyword) => keyword === "description");
+    if (!describesRows || isFreeForm) continue;
+    // These keywords make the row check run the module's own validation.
+    const schema = { ...declared, "x-decoder": "typescript", ...(isRefined ? { "x-refined": true } : {}) };
     const [path, text] = [`schemas/tables/${name}.json`, `${stringifyJson(schema, 2)}\n`];
     const bytes = Buffer.byteLength(stringifyJson(schema));
     const omit = (reason: string) =>

@@ -21,6 +21,7 @@ export interface Description {
     schema: JsonSchema;
     /** Whether `schema` describes every part of every row. */
     describesRows: boolean;
+    isRefined: boolean;
     shape: number;
     converts: number[];
     chain: number[];
@@ -75,6 +76,7 @@ export function describe(app: Required<Application>): Description {
       return {
         name,
         ...rowSchema(schema),
+        isRefined: schema.isRefined,
         shape,
         converts: shapesOf(converts),
         chain: shapesOf(chain?.links),

@@ -17,6 +17,10 @@ function rejectDocument(problem: string): never {
   throw new TypeError(`the document to convert does not match its schema: ${problem}`);
 }
 
+function refuseRow(problem: string): never {
+  throw new Refusal("unreadable", problem);
+}
+
 /** The manifest is generated from the declarations, so this happens only if it has been edited. */
 function undeclared(code: string, what: string): never {
   throw new Refusal(code, `the manifest has ${what}, but the module does not: build the application again`);
@@ -59,6 +63,7 @@ export function serve(app: Required<Application>): void {
   }
   const queries = new Map(app.queries.map((query) => [query.name, query]));
   const steps = new Map(app.tables.map((table) => [table.name, stepsOf(table)]));
+  const tables = new Map(app.tables.map((table) => [table.name, table]));
   native.serve({
     // These two functions share no code, because a call costs time and one level of the limited call depth.
     apply(name, version) {
@@ -69,7 +74,12 @@ export function serve(app: Required<Application>): void {
       const query = queries.get(name) ?? undeclared("unknown_query", `the query ${name}`);
       native.output(query.reply.handle, query.run(context, native.input(query.payload.handle, refusePayload)));
     },
-    migrate: (table, from, to, key) => migrate(steps.get(table), table, from, to, key),
+    migrate(name, from, to, key) {
+      if (from !== to) return migrate(steps.get(name), name, from, to, key);
+      // A row check asks whether this version can read the row.
+      const table = tables.get(name) ?? undeclared("unknown_migration", `the table ${name}`);
+      native.input(table.schema.handle, refuseRow);
+    },
     describe: () => native.output(ANYTHING.handle, describe(app)),
     refuse(exception) {
       if (!(exception instanceof Refusal)) return false;

@@ -293,3 +293,17 @@ fn resume_restarts_failed_conversion() {
         assert_eq!((conversion.failed, conversion.done.is_some()), (failed, true));
     }
 }
+
+#[test]
+fn own_validator_checks_rows() {
+    let mut shop = shop_at(LEVEL_MAX);
+    let mut layout = Layout::new(&[table("items", 1, &[])], &[]);
+    let schema = r#"{"type":"object","x-decoder":"typescript","x-refined":true}"#;
+    layout.contract.row_schemas = [("items".into(), RowSchema::new(schema.into()))].into();
+    shop.put("items", "b", json!({"bad": 3}));
+    shop.deploy(&layout);
+    shop.plan(&layout);
+    assert_eq!(failures(&mut shop), (1, "b".into()));
+    shop.put("items", "b", json!({}));
+    shop.step(Step::Switch);
+}

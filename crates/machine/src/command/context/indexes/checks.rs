@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use crate::command::context::{CommandContext, RowId};
-use crate::{Misuse, Row, RowCheck, RowViolation, Stop, TableId, Unconverted};
+use crate::outcome::failure::ConversionFailure;
+use crate::tables::model::json;
+use crate::{ApplicationVersion, Cause, Failure, Misuse, Row, RowCheck, RowViolation, Stop, TableId, Unconverted};
 
 impl<'a> CommandContext<'a> {
     /// Returns a table's check and its id. Trial runs of other versions are not checked.
@@ -68,11 +70,45 @@ impl<'a> CommandContext<'a> {
             return Ok(None);
         }
         let document = self.read_as(reader, RowId::new(&check.table, check.rows_of, key), row, check.shape)?;
-        let schema = catalog.row_schema(self.application(), reader.manifest.version, &check.table);
-        let violation = schema.and_then(|schema| schema.parsed().violation(&document));
+        let Some(schema) = catalog.row_schema(self.application(), reader.manifest.version, &check.table) else {
+            return Ok(None);
+        };
+        if schema.parsed().has_validator {
+            return self.rejection(reader, check, key, &document);
+        }
+        let violation = schema.parsed().violation(&document);
         Ok(violation.map(|it| match it.pointer.as_str() {
             "" => it.reason.to_owned(),
             pointer => format!("{} at {pointer:?}", it.reason),
         }))
+    }
+
+    /// Returns the reason for which a version's own validator rejects a document, which its schema only approximates.
+    fn rejection(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        check: &RowCheck,
+        key: &[u8],
+        document: &[u8],
+    ) -> Result<Option<String>, Misuse> {
+        let failure = match self.call_migrate(Some(reader), &check.table, key, document, check.shape, check.shape) {
+            Ok(_) => return Ok(None),
+            Err(Misuse::Failed(failure)) => failure,
+            Err(stop @ Misuse::Stop(_)) => return Err(stop),
+        };
+        let Failure::Structured(cause) = &failure else {
+            return Err(Misuse::Failed(failure));
+        };
+        let Cause::Unconverted { row } = &**cause else {
+            return Err(Misuse::Failed(failure));
+        };
+        let ConversionFailure::Message { text } = &row.reason else {
+            return Ok(Some("the version's validation traps".to_owned()));
+        };
+        let reason = json::member(text.as_bytes(), "reason").and_then(json::text);
+        Ok(Some(reason.map_or_else(
+            || text.clone(),
+            |it| String::from_utf8_lossy(&it).into_owned(),
+        )))
     }
 }

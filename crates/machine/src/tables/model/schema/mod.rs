@@ -38,6 +38,11 @@ pub(crate) struct Schema {
     digest: [u8; 32],
     /// Whether the root has `"x-decoder": "serde"`. Such a reader can have aliases that its schema does not show.
     is_serde: bool,
+    /// Whether the root has `"x-decoder": "typescript"`. Such a module validates a row when it is asked to convert it to
+    /// its own shape.
+    pub(crate) has_validator: bool,
+    /// Whether the root has `"x-refined": true`. The validator then has conditions that the schema does not show.
+    pub(crate) is_refined: bool,
 }
 
 /// A place where a document certainly does not match a schema.

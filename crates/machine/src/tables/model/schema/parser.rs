@@ -42,6 +42,8 @@ impl Schema {
             root,
             digest: Sha256::digest(text).into(),
             is_serde: parser.generator.is_serde,
+            has_validator: parser.generator.has_validator,
+            is_refined: parser.generator.is_refined,
         }
     }
 }
@@ -49,6 +51,8 @@ impl Schema {
 /// The conventions that the root of a schema declares.
 struct Generator {
     is_serde: bool,
+    has_validator: bool,
+    is_refined: bool,
     /// Whether the draft is older than 2019-09, so that keywords beside a reference have no effect.
     ignores_siblings: bool,
 }
@@ -58,6 +62,8 @@ impl Generator {
         let keyword = |keyword| json::member(text, keyword).and_then(name).unwrap_or_default();
         Generator {
             is_serde: keyword("x-decoder") == "serde",
+            has_validator: keyword("x-decoder") == "typescript",
+            is_refined: json::member(text, "x-refined").is_some_and(|it| it == b"true"),
             ignores_siblings: keyword("$schema").contains("//json-schema.org/draft-0"),
         }
     }
