@@ -68,7 +68,8 @@ usage: cargo xtask TASK
                 (kafka: measure the Kafka port, transactions, tiered storage and restarts instead)
   growth        measure scaling, stream reads, failover, tail latency, background work and network delay (--only NAMES)
                 peers and growth measure a release build or the binary in SEACHANGE, beside the latest release
-                (--baseline BINARY: beside that binary instead; --no-baseline: alone)";
+                (--baseline BINARY: beside that binary instead; --no-baseline: alone)
+  reverts       measure the cost of lossless reverts beside the latest release (--help lists the flags)";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -111,6 +112,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "dist" => dist::run(&root, rest),
         "dist-test" => dist::test::run(&root, rest),
         "peers" => peers::run(&root, rest),
+        "reverts" => peers::reverts(&root, rest),
         "growth" => peers::growth(&root, rest),
         "help" | "--help" | "-h" => {
             println!("{USAGE}");

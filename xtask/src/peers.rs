@@ -5,8 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-use crate::clients::pip_install;
+use crate::clients::{install_node_tools, pip_install};
 use crate::releases::LATEST;
+use crate::typescript::tsx;
 
 /// The flag that omits the comparison with the latest release. It is not passed to the benchmark.
 const NO_BASELINE: &str = "--no-baseline";
@@ -46,6 +47,28 @@ fn kafka(root: &Path, flags: &[String]) -> anyhow::Result<()> {
 /// Measures how Seachange's own costs scale. `flags` are passed to the benchmark.
 pub fn growth(root: &Path, flags: &[String]) -> anyhow::Result<()> {
     run_checked(&mut prepare(root, "growth", flags)?, "the benchmark")
+}
+
+/// Measures the cost of lossless reverts. It builds the binaries that `flags` do not name.
+pub fn reverts(root: &Path, flags: &[String]) -> anyhow::Result<()> {
+    install_node_tools(root)?;
+    let place = root.join("target/peers/data");
+    std::fs::create_dir_all(&place)?;
+    let mut bench = tsx(root, ".");
+    bench.env("TMPDIR", place);
+    bench.arg("sdk/typescript/tests/reverts/main.ts").args(flags);
+    if !has_any(flags, &["--seachange", "--help", "-h"]) {
+        bench.arg("--seachange").arg(current_binary(root)?);
+    }
+    if !has_any(flags, &["--baseline", "--help", "-h"]) {
+        bench.arg("--baseline").arg(baseline_binary(root)?);
+    }
+    run_checked(&mut bench, "the benchmark")
+}
+
+fn has_any(flags: &[String], wanted: &[&str]) -> bool {
+    let mut names = flags.iter().filter_map(|flag| flag.split('=').next());
+    names.any(|name| wanted.contains(&name))
 }
 
 /// Returns the binary that `SEACHANGE` names, or else builds an optimized one.
@@ -112,8 +135,7 @@ fn prepare(root: &Path, subcommand: &str, flags: &[String]) -> anyhow::Result<Co
         .arg("--place")
         .arg(root.join("target/peers/data"))
         .args(flags.iter().filter(|flag| *flag != NO_BASELINE));
-    let mut names = flags.iter().filter_map(|flag| flag.split('=').next());
-    if !names.any(|name| ["--baseline", NO_BASELINE, "--help", "-h"].contains(&name)) {
+    if !has_any(flags, &["--baseline", NO_BASELINE, "--help", "-h"]) {
         bench.arg("--baseline").arg(baseline_binary(root)?);
     }
     Ok(bench)

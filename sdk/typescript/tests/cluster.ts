@@ -4,14 +4,14 @@ import { once } from "node:events";
 import { request } from "node:http";
 
 import { LocalCluster } from "../../../testing/harness/typescript/cluster.js";
-import { BINARY, ROOT } from "../../../testing/harness/typescript/process.js";
+import { ROOT } from "../../../testing/harness/typescript/process.js";
 
 export { ROOT };
 
 export class Cluster extends LocalCluster {
   /** Runs a command that must succeed, and returns its output. */
   run(...parameters: string[]): string {
-    return execFileSync(BINARY, parameters, {
+    return execFileSync(this.binary, parameters, {
       env: this.environment,
       encoding: "utf8",
       stdio: "pipe",

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "./polling.js";
 import { reserveAddress } from "./ports.js";
-import { environment, Server } from "./process.js";
+import { BINARY, environment, Server } from "./process.js";
 
 interface Status {
   node: number;
@@ -24,10 +24,12 @@ export class Node {
   readonly data: string;
   readonly flags: string[];
   private readonly home: string;
+  private readonly binary: string;
   private server: Server | undefined;
 
-  constructor(name: string, home: string, flags: string[]) {
+  constructor(name: string, home: string, flags: string[], binary = BINARY) {
     this.name = name;
+    this.binary = binary;
     this.home = home;
     this.flags = flags;
     this.data = join(home, name);
@@ -41,6 +43,10 @@ export class Node {
     return this.server !== undefined;
   }
 
+  get pid(): number | undefined {
+    return this.server?.pid;
+  }
+
   /** Starts the node, on the same ports if it has run before. */
   async start(): Promise<void> {
     const args = ["serve", "--json", "--until-stdin-ends", "--name", this.name, "--data", this.data];
@@ -48,7 +54,7 @@ export class Node {
       this[port] ||= await reserveAddress();
       args.push(`--${port}`, this[port]);
     }
-    this.server = new Server([...args, ...this.flags], this.home);
+    this.server = new Server([...args, ...this.flags], this.home, this.binary);
     await this.server.line(/^\{/);
   }
 
@@ -64,10 +70,12 @@ export class LocalCluster {
   readonly directory = mkdtempSync(join(tmpdir(), "seachange-test-"));
   /** The token that the CLI and requests send, if the cluster requires one. */
   adminToken?: string;
+  readonly binary: string;
   private readonly flags: string[];
 
   /** Small log segments spare each node most of its initial writes. A benchmark needs the default size. */
-  constructor({ smallSegments = true } = {}) {
+  constructor({ smallSegments = true, binary = BINARY } = {}) {
+    this.binary = binary;
     this.flags = smallSegments ? ["--log-segment-bytes", "8MiB"] : [];
   }
 
@@ -83,7 +91,7 @@ export class LocalCluster {
   /** Starts a node with additional flags of `seachange serve`. It joins through the first node. */
   async addNode(name: string, ...flags: string[]): Promise<Node> {
     const join = this.nodes[0] ? ["--join", this.nodes[0].peer] : [];
-    const node = new Node(name, this.directory, [...this.flags, ...join, ...flags]);
+    const node = new Node(name, this.directory, [...this.flags, ...join, ...flags], this.binary);
     this.nodes.push(node);
     await node.start();
     return node;

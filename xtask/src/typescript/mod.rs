@@ -67,7 +67,7 @@ fn test(root: &Path, is_selected: fn(&str) -> bool) -> anyhow::Result<()> {
 }
 
 /// Returns a command that runs TypeScript in a directory. The SDK finds esbuild among the console's packages.
-fn tsx(root: &Path, directory: &str) -> Command {
+pub fn tsx(root: &Path, directory: &str) -> Command {
     let mut tsx = node_tool(root, "tsx");
     tsx.current_dir(root.join(directory));
     tsx.env("NODE_PATH", root.join("console/node_modules"));
