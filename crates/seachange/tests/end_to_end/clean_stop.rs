@@ -37,6 +37,8 @@ async fn members_stop_under_load_without_errors() {
         cluster.restart(number).await.unwrap();
     }
     load.wait_for_progress().await;
+    // The CLI plans the removal from the member list of a node that may have just restarted.
+    cluster.settled().await.unwrap();
     let removed = cluster.leader().await.unwrap();
     line.ok(&["members", "remove", cluster.nodes()[removed].name(), "--allow-degraded"]);
     assert!(cluster.ended(removed).await.unwrap().success());

@@ -6,6 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, CommandOutput, app, cluster, program, run};
+use crate::wait::poll;
 
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -103,15 +104,11 @@ async fn help_examples_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_shows_members_and_problems() {
-    let (mut cluster, _environment) = cluster(3).await;
+    let (mut cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     let leader = cluster.leader().await.unwrap();
-    let index = cluster.statuses().await[leader].as_ref().unwrap().applied;
-    cluster
-        .wait_until_equal(index, std::time::Duration::from_secs(30))
-        .await
-        .unwrap();
+    cluster.settled().await.unwrap();
 
     let text = line.ok(&["status", "--check"]);
 
@@ -119,7 +116,16 @@ async fn status_shows_members_and_problems() {
         assert!(text.contains(node.http()) && text.contains(node.peer()), "{text}");
     }
     assert!(text.contains("ledger"), "{text}");
-    let status = json_of(&line.ok(&["status", "--json"]));
+    // The members lag briefly whenever a background task appends an entry.
+    let status = poll(&environment, async || {
+        let status = line.json(&["status"]);
+        let mut members = status["members"].as_array().unwrap().iter();
+        if members.all(|member| member["lag"] == 0) {
+            return Ok(status);
+        }
+        Err(status.to_string())
+    })
+    .await;
     assert_eq!(
         (&status["ok"], &status["wrongs"]),
         (&json!(true), &json!([])),
@@ -129,12 +135,7 @@ async fn status_shows_members_and_problems() {
     assert_eq!(members.len(), 3);
     let digests: Vec<&Value> = members.iter().map(|member| &member["digest"]).collect();
     assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{status}");
-    assert!(
-        members
-            .iter()
-            .all(|member| member["reachable"] == true && member["lag"] == 0),
-        "{status}"
-    );
+    assert!(members.iter().all(|member| member["reachable"] == true), "{status}");
     assert_eq!(status["applications"][0]["in_force"], 1);
 
     let follower = (leader + 1) % 3;

@@ -186,7 +186,8 @@ async fn member_removed_while_running_stays_out() {
     let [a, b] = &mut nodes;
     a.start(program(), &[]);
     b.start(program(), &["--join", &join, "--reuse-removed"]);
-    b.until_voters(&[1, 2]).await;
+    // The CLI plans the removal from the member list of `a`.
+    a.until_voters(&[1, 2]).await;
     b.until_ready().await;
     CommandLine::at(a.http.clone()).ok(&["members", "remove", "b", "--allow-degraded"]);
     assert!(b.until_exit().await.success());

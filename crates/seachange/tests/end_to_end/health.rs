@@ -37,7 +37,7 @@ async fn await_findings(admin: &Admin, expected: &[(HealthCode, Option<&str>)]) 
 }
 
 /// Polls until `status --check` passes.
-async fn await_healthy_status(line: &CommandLine, environment: &Environment) {
+pub async fn await_healthy_status(line: &CommandLine, environment: &Environment) {
     poll(environment, async || {
         let status = line.run(&["status", "--check"]);
         (status.code == 0).then_some(()).ok_or_else(|| format!("{status:?}"))
@@ -94,12 +94,16 @@ async fn metrics_are_sampled_only_on_request() {
     let (cluster, environment) = cluster(2).await;
     let admin = admin(&cluster, 1, &environment);
     assert_eq!(await_findings(&admin, &[]).await.metrics, []);
-    let metrics = admin.health_with_metrics(0).await.unwrap().metrics;
+    // The leader of a new cluster may not have measured a heartbeat yet.
+    let metrics = poll(&environment, async || {
+        let metrics = admin.health_with_metrics(0).await.unwrap().metrics;
+        if metrics.iter().all(|member| member.leads || member.heartbeat.is_some()) {
+            return Ok(metrics);
+        }
+        Err(format!("{metrics:?}"))
+    })
+    .await;
     assert_eq!(metrics.iter().filter(|member| member.fsync.is_some()).count(), 2);
-    assert!(
-        metrics.iter().all(|member| member.leads || member.heartbeat.is_some()),
-        "{metrics:?}"
-    );
     for seconds in [SAMPLE_SECONDS_MAX + 1, u64::MAX] {
         let error = admin.health_with_metrics(seconds).await.unwrap_err();
         assert_eq!(error.code(), Code::Malformed);

@@ -3,6 +3,7 @@
 use client::wire::Member;
 
 use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::health::await_healthy_status;
 use crate::served::NodeProcess;
 use crate::wait::until_some;
 
@@ -33,7 +34,7 @@ async fn removing_lost_member_restores_health() {
     .await;
     assert_mentions(&removed, &["a, b, c to a, b", "finalized"]);
     assert!(!line.ok(&["members", "list"]).contains(" c "));
-    line.ok(&["status", "--check"]);
+    await_healthy_status(&line, &environment).await;
     let list = line.ok(&["change", "list", "--json", "--all"]);
     assert!(list.contains(r#""kind":"members""#), "{list}");
     // Changes no longer wait for the removed member.
@@ -124,7 +125,7 @@ async fn member_commands_print_json() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_recovers_from_one_of_three() {
-    let (mut cluster, _) = cluster(3).await;
+    let (mut cluster, environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     for id in ["ada", "bob"] {
@@ -158,7 +159,7 @@ async fn cluster_recovers_from_one_of_three() {
     cluster.restart(0).await.unwrap();
     let total = line.ok(&["query", "ledger", "total", "{}"]);
     assert!(total.contains("\"balance\":10"), "{total}");
-    line.ok(&["status", "--check"]);
+    await_healthy_status(&line, &environment).await;
     cluster.stop().await;
 }
 

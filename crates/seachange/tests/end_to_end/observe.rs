@@ -9,7 +9,7 @@ use seachange::cli::connection::metrics_of;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
-use crate::binary::{CommandLine, cluster, run};
+use crate::binary::{CommandLine, cluster, log_line, run};
 use crate::wait::wait_until;
 
 /// The type and help text of every metric family, by name.
@@ -214,8 +214,9 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     })
     .await;
 
-    let log = cluster.nodes()[leader].data().with_file_name("log.txt");
-    let log = std::fs::read_to_string(log).unwrap();
+    let node = &cluster.nodes()[leader];
+    log_line(node, &[node::log_code::PEER_RETURNED, &format!("peer={follows}")]).await;
+    let log = std::fs::read_to_string(node.log_path()).unwrap();
     let logged = |what: &str| {
         log.lines()
             .filter(|line| line.contains(what) && line.contains(&format!("peer={follows}")))

@@ -1,13 +1,15 @@
 //! Certificates, tokens and roles, as users work with them.
 
 use client::{Client, Http, HttpRequest, Options};
+use environment::real;
 use machine::log::codec::Codec;
 use machine::{Caller, Requester};
 
-use crate::binary::{CommandLine, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, cluster, program, run};
 use crate::load::Load;
 use crate::served::NodeProcess;
 use crate::signed::{AuthenticatedCli, Certificates};
+use crate::wait::{poll, until};
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada","balance":100}"#;
 
@@ -143,6 +145,16 @@ async fn replay_copies_over_https() {
     cluster.stop().await;
 }
 
+/// Waits until a command fails for `reason`. A node enforces TLS settings shortly after it has applied them.
+async fn await_rejection(command: impl Fn() -> CommandOutput, reason: &str) {
+    poll(&real::environment(), async || {
+        let result = command();
+        let is_rejected = result.code != 0 && result.err.contains(reason);
+        is_rejected.then_some(()).ok_or_else(|| format!("{result:?}"))
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_is_required_and_ca_rotated_under_load() {
     let certificates = Certificates::new();
@@ -156,8 +168,7 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     );
     assert!(line.ok(&["tls", "require", "--finalize"]).contains("only TLS"));
     let plain = CommandLine::of(&cluster);
-    let refused = plain.run(&["status"]);
-    assert!(refused.code != 0 && refused.err.contains("TLS"), "{refused:?}");
+    await_rejection(|| plain.run(&["status"]), "TLS").await;
 
     let other = Certificates::new();
     let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
@@ -169,7 +180,7 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
     line.ok(&["status", "--at", &https]);
     line.ok(&["tls", "trust", &other.text("ca.crt"), "--finalize"]);
-    eve.ok(&["status"]);
+    until(&real::environment(), "the new CA", || eve.run(&["status"]).code == 0).await;
     // The nodes' own certificates are issued by the first CA.
     let texts = [&certificates, &other].map(|of| std::fs::read_to_string(of.path("ca.crt")).unwrap());
     std::fs::write(certificates.path("both.crt"), texts.concat()).unwrap();
@@ -197,14 +208,12 @@ async fn tls_is_required_and_ca_rotated_under_load() {
             ("--certificate", &certificates.path("ada.crt")),
         ],
     );
-    // A node has applied the change once it has answered a linearizable read.
+    // Every node must accept the new CA.
     for node in cluster.nodes() {
         new.ok(&["scan", "ledger", "accounts", "--at", node.http()]);
     }
-    ada.fails(
-        &["status", "--timeout", "6"],
-        "it does not trust the certificate authority",
-    );
+    let reason = "it does not trust the certificate authority";
+    await_rejection(|| ada.run(&["status", "--timeout", "6"]), reason).await;
     let audit = new.ok(&["audit"]);
     for expected in ["refuse plaintext", " trust ", " distrust "] {
         assert!(audit.contains(expected), "{expected}: {audit}");
@@ -248,7 +257,7 @@ async fn jwt_contexts_and_access_recovery_work() {
     let admin = certificates.administrator(&cluster, 0, "admin");
     admin.ok(&["role", "grant", "reader", "group:audit"]);
     admin.ok(&["access", "require"]);
-    let expires = environment::real::environment().clock.wall_ms() / 1000 + 600;
+    let expires = real::environment().clock.wall_ms() / 1000 + 600;
     let claims = serde_json::json!({
         "iss": "https://id.example", "aud": "seachange", "sub": "eve@id.example", "groups": ["audit"], "exp": expires
     });

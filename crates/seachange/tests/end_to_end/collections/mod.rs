@@ -30,6 +30,7 @@ pub async fn upgraded_from_0_2_0(environment: &Environment, puts: &[(&str, &str)
     assert!(cluster.stop_node(0).await.unwrap().success());
     cluster.set_program(0, program());
     cluster.restart(0).await.unwrap();
+    cluster.settled().await.unwrap();
     cluster
 }
 

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::flags;
 use crate::signed::Certificates;
+use crate::wait::poll;
 
 /// Creates the CA `authority`, and a certificate `name` that it issues.
 fn issue(certificates: &Certificates, authority: &str, name: &str, parameters: &CertificateParams) {
@@ -107,11 +108,13 @@ async fn nodes_share_a_wildcard_spiffe_certificate() {
     let a = start("a", "a.sea.test:1", None).await.unwrap();
     let b = start("b", "b.sea.test:1", Some(&a)).await.unwrap();
     let options = Options::new([b.http_address().to_string()]);
-    let members = Admin::new(certificates.environment(None), options)
-        .unwrap()
-        .members()
-        .await;
-    assert_eq!(members.unwrap().members.len(), 2);
+    let admin = Admin::new(certificates.environment(None), options).unwrap();
+    // A node that has just joined has no log yet. It becomes ready once it votes, which needs both directions to work.
+    poll(&environment, async || {
+        admin.ready().await.map_err(|error| error.to_string())
+    })
+    .await;
+    assert_eq!(admin.members().await.unwrap().members.len(), 2);
     let error = start("c", "c.other.sea.test:1", Some(&a))
         .await
         .err()

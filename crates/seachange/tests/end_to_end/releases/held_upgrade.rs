@@ -69,10 +69,10 @@ async fn hold_survives_rollback_of_all_nodes() {
     let registered = |version: &str| {
         let (line, version) = (&line, version.to_owned());
         move || {
+            // A node that has just started may list no members yet.
             line.json(&["members", "list"])["members"][0]["binary"]
                 .as_str()
-                .unwrap()
-                .starts_with(&version)
+                .is_some_and(|binary| binary.starts_with(&version))
         }
     };
     replace(&mut cluster, 0, program()).await;

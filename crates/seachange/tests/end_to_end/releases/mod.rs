@@ -15,6 +15,7 @@ use std::time::Duration;
 use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{app, program, run};
+use crate::wait::poll;
 
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 
@@ -69,10 +70,15 @@ async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
 }
 
 async fn assert_converged(cluster: &LocalCluster) {
-    let statuses = cluster.wait_until_equal(1, SETTLE_MAX).await.unwrap();
-    assert!(
-        statuses.iter().all(|status| status.digest == statuses[0].digest),
-        "{statuses:?}"
-    );
-    assert!(statuses.iter().all(|status| status.parked.is_none()), "{statuses:?}");
+    poll(&environment::real::environment(), async || {
+        let statuses = cluster.wait_until_equal(1, SETTLE_MAX).await.unwrap();
+        assert!(
+            statuses.iter().all(|status| status.digest == statuses[0].digest),
+            "{statuses:?}"
+        );
+        // A restarted node stays parked for a moment after it has loaded a module.
+        let is_running = statuses.iter().all(|status| status.parked.is_none());
+        is_running.then_some(()).ok_or_else(|| format!("{statuses:?}"))
+    })
+    .await;
 }

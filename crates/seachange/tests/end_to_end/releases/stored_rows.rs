@@ -115,6 +115,8 @@ async fn node_reports_revert_of_unchecked_split() {
     line.install("resources-1");
     let change = split_with_partial_row(&line, 2);
     replace(&mut cluster, 0, program()).await;
+    // The warnings are derived from the node's catalog, so the node must have replayed its log.
+    cluster.settled().await.unwrap();
 
     let address = cluster.addresses().remove(0);
     let http = Http::new(environment.clone(), Options::new([address.clone()])).unwrap();
