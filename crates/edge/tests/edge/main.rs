@@ -19,6 +19,7 @@ mod frames;
 mod garbage;
 mod handover;
 mod headers;
+mod health;
 mod http_client;
 mod keep_alive;
 mod level;

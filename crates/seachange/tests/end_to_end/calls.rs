@@ -7,6 +7,7 @@ use credentials::{Files, Purpose, TlsReloader};
 use environment::Environment;
 use parking_lot::Mutex;
 use seachange::cli::connection::{admin_at, metrics_of};
+use seachange::cli::exit::Exit;
 use seachange::demo::local_cluster::LocalCluster;
 use seachange::demo::receiver::{self, Request, response};
 use serde_json::{Value, json};
@@ -269,6 +270,43 @@ async fn failed_calls_are_reported_and_delivered_after_an_upgrade() {
     assert_eq!(result_of(&line, "trapped").await["response"]["status"], 404);
     assert_eq!(receiver.requests("trapped").len(), 1);
     line.error(1, "not_found", &["call", "cancel", "caller", "trapped"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revert_warns_about_calls_and_health_reports_them_as_held() {
+    let receiver = Receiver::start(|_, _| Some(response(200, &[], b""))).await;
+    let (cluster, line) = receiver.cluster(1).await;
+    let address = cluster.nodes()[0].http();
+    let upgrade = |version| {
+        let next = caller_version(version, |manifest| {
+            manifest + "\n[[commands]]\nname = \"receipt\"\ninternal = true\n"
+        });
+        line.ok(&["app", "upgrade", "caller", next.path().to_str().unwrap()]);
+    };
+    upgrade(2);
+    let change = line.last_change().id.to_string();
+    let dry_run = ["change", "revert", &change, "--dry-run"];
+    line.ok(&["call", "pause", "receiver"]);
+    call(&line, "accepted", json!({}));
+    line.ok(&dry_run);
+
+    call(&line, "held", json!({"then": "receipt"}));
+    let checked = line.run_json(&dry_run);
+    assert_eq!(checked.code, Exit::Warnings as i32, "{checked:?}");
+    let warning = checked.json()["warnings"][0].to_string();
+    assert_mentions(&warning, &["version 1", "held", "seachange call list caller"]);
+
+    line.ok(&["change", "revert", &change]);
+    line.ok(&["call", "resume", "receiver"]);
+    result_of(&line, "accepted").await;
+    let held = ["calls_delayed", "are held", "receipt", "1 pending"];
+    assert_mentions(&findings(address).await, &held);
+    assert!(receiver.requests("held").is_empty());
+
+    upgrade(3);
+    receiver.wait_for("held", 1).await;
+    let findings = findings(address).await;
+    assert!(!findings.contains("calls_delayed"), "{findings}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
