@@ -28,11 +28,12 @@ use crate::wire::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, Blob, ChangeList, ChangeRecord,
     ChangeSummaryList, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
     ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, ErrorInfo, FeedSwitched,
-    Health, IndexRowsParameters, LevelDecided, LevelInfo, MemberList, MemberRequest, MemberUpdated, MembersDryRun,
-    MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest, RemovalRequest, RowAnswer,
-    RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest, SkipDecided, SkipRequest,
-    SkippedList, SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER, TableList,
-    TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
+    Health, IndexRowsParameters, LevelDecided, LevelInfo, LevelResponse, MemberList, MemberRequest, MemberUpdated,
+    MembersDryRun, MembersRequest, ModuleStored, NodeStatus, PinRequest, Planned, QueryReply, RaiseRequest,
+    RemovalRequest, RowAnswer, RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest,
+    SkipDecided, SkipRequest, SkippedList, SnapshotRecord, StepRequest, StepTaken, StreamList, StreamTrimmed,
+    TRACE_HEADER, TableList, TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord,
+    WithoutRequest,
 };
 use crate::{Error, Options};
 
@@ -279,6 +280,14 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`]. The error `change_refused` names the members that do not support the level yet.
     pub async fn raise_level(&self, parameters: &RaiseRequest) -> Result<LevelDecided, Error> {
+        self.raise_level_with_warnings(parameters).await.map(Into::into)
+    }
+
+    /// Like [`Admin::raise_level`], but also reports the open changes that keep the behavior of the previous level.
+    ///
+    /// # Errors
+    /// See [`Admin::raise_level`].
+    pub async fn raise_level_with_warnings(&self, parameters: &RaiseRequest) -> Result<LevelResponse, Error> {
         self.http.post_json("/v1/level/raise", parameters).await
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Code, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
-use machine::{Body, Catalog, Decision, Feature, Index, NextLevel, NodeId, RaiseWithout, next_level};
+use client::wire::{Code, LevelAhead, LevelInfo, LevelKnown, LevelRaised, LevelResponse, RaiseRequest};
+use machine::{Body, Catalog, Decision, Feature, Index, Level, NextLevel, NodeId, RaiseWithout, next_level};
 
 use crate::apps::changes;
 use crate::codes::{self, ApiError};
@@ -64,9 +64,9 @@ pub(crate) async fn show(api: Api) -> Result<Json<LevelInfo>, ApiError> {
 #[utoipa::path(
     post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
     request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
-    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), ControlProblems),
+    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelResponse), ControlProblems),
 )]
-pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelResponse>, ApiError> {
     let request = api.buffer_json(request, "a request to raise the level").await?;
     let requested: RaiseRequest =
         request.parse_optional_json("a request to raise the level, {\"without\": [names]} or an empty body")?;
@@ -86,9 +86,14 @@ pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDec
             .collect();
         return Err(refused(reasons.join("; ")));
     }
+    let warnings = open_move_warnings(&catalog, next.level);
+    let with_warnings = |mut response: LevelResponse| {
+        response.warnings = warnings;
+        response
+    };
     if requested.dry_run {
-        let (index, level) = (index.0, next.level.0);
-        return Ok(Written::Unchanged(LevelDecided { index, level }));
+        let response = LevelResponse::new(index.0, next.level.0);
+        return Ok(Written::Unchanged(with_warnings(response)));
     }
     let body = if without.is_empty() {
         Body::RaiseLevel(next.level)
@@ -98,7 +103,30 @@ pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDec
             without,
         })
     };
-    api.commit(request, body, false, |index| decided(&api, index)).await
+    let respond = |index| with_warnings(decided(&api, index));
+    api.commit(request, body, false, respond).await
+}
+
+/// Describes each move that has begun without remainders, if a raise to `next` enables them.
+fn open_move_warnings(catalog: &Catalog, next: Level) -> Vec<String> {
+    if catalog.has(Feature::Remainders) || next < Feature::Remainders.level() {
+        return Vec::new();
+    }
+    let describe = |application: &String| {
+        let moving = catalog.moving(application)?;
+        let tables: BTreeSet<&str> = moving.moves.iter().map(|one| one.spec.from.as_str()).collect();
+        let (id, level, tables) = (moving.change, catalog.cluster.level, Vec::from_iter(tables).join(", "));
+        let remedy = if moving.switched {
+            format!("Before a revert, run `seachange change revert {id} --dry-run`")
+        } else {
+            format!("To prevent that, run `seachange change abort {id}`, and upgrade again at level {next}")
+        };
+        Some(format!(
+            "the open move of change {id} ({application}: {tables}) keeps the behavior of level {level}, so it can drop \
+             rows without approval, and its revert can lose values. {remedy}"
+        ))
+    };
+    catalog.applications.keys().filter_map(describe).collect()
 }
 
 /// Hold the level
@@ -107,9 +135,9 @@ pub(crate) async fn raise(api: Api, request: Request) -> Result<Written<LevelDec
 /// therefore still be downgraded to its old binary. The hold survives such a downgrade.
 #[utoipa::path(
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
-    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), ControlProblems),
+    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelResponse), ControlProblems),
 )]
-pub(crate) async fn hold(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+pub(crate) async fn hold(api: Api, request: Request) -> Result<Written<LevelResponse>, ApiError> {
     let request = api.buffer(request, "a request to hold the level").await?;
     let (_, catalog) = api.fresh_catalog().await?;
     if catalog.hold_level().is_empty() && !catalog.is_level_held() {
@@ -155,19 +183,16 @@ async fn hold_through_peer(api: &Api, catalog: &Catalog, leader: NodeId) -> Resu
 /// supports the next level.
 #[utoipa::path(
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
-    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), ControlProblems),
+    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelResponse), ControlProblems),
 )]
-pub(crate) async fn release(api: Api, request: Request) -> Result<Written<LevelDecided>, ApiError> {
+pub(crate) async fn release(api: Api, request: Request) -> Result<Written<LevelResponse>, ApiError> {
     let request = api.buffer(request, "a request to release the level").await?;
     api.propose_registrations(request, Catalog::release_level, |index| decided(&api, index))
         .await
 }
 
-fn decided(api: &Api, index: Index) -> LevelDecided {
-    LevelDecided {
-        index: index.0,
-        level: api.cluster.catalog().cluster.level.0,
-    }
+fn decided(api: &Api, index: Index) -> LevelResponse {
+    LevelResponse::new(index.0, api.cluster.catalog().cluster.level.0)
 }
 
 fn refused(detail: String) -> ApiError {

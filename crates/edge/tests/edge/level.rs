@@ -1,6 +1,6 @@
 //! Tests of the level routes when members run different binaries.
 
-use machine::{Body, Decision, Index, Level, Node};
+use machine::{Body, ChangeId, Decision, Index, Level, Moves, Node, RunningMoves, TableId, Version};
 use serde_json::json;
 
 use crate::fake::{Fake, ME, OTHER, node};
@@ -46,6 +46,45 @@ async fn dry_run_validates_raise_without_writing() {
     assert_eq!(served.fake.state.lock().bodies, []);
     assert_eq!(raise(&served, json!({})).await.status, 200);
     assert_eq!(served.fake.state.lock().bodies, [Body::RaiseLevel(Level(2))]);
+}
+
+#[tokio::test]
+async fn only_raise_to_level_4_warns_about_moves() {
+    for (level, switched, remedy) in [
+        (2, true, None),
+        (3, false, Some("change abort 9")),
+        (3, true, Some("change revert 9 --dry-run")),
+    ] {
+        let served = serve_with_peer_level(4).await;
+        let running = RunningMoves {
+            change: ChangeId(9),
+            to: Version(2),
+            moves: Vec::new(),
+            links: TableId(2),
+            switched,
+            approved: false,
+            paused: false,
+            rate: 1,
+        };
+        let moves = Moves {
+            running: Some(running),
+            ..Moves::default()
+        };
+        served.fake.change_with(|state| {
+            state.catalog.cluster.level = Level(level);
+            state.catalog.cluster.nodes.get_mut(&ME).unwrap().level_max = Level(4);
+            state.catalog.moves.insert("ledger".into(), moves);
+        });
+        for dry_run in [true, false] {
+            let response = raise(&served, json!({"dry_run": dry_run})).await;
+            assert_eq!(response.status, 200, "{}", response.text());
+            let body = response.json();
+            match remedy {
+                Some(remedy) => assert!(body["warnings"][0].to_string().contains(remedy), "{body}"),
+                None => assert_eq!(body.get("warnings"), None),
+            }
+        }
+    }
 }
 
 #[tokio::test]

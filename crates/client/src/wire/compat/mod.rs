@@ -4,6 +4,7 @@
 //! the released name in the OpenAPI document. A `From` conversion to a released type omits the newer fields.
 
 mod change;
+mod level;
 mod manifest;
 mod migration;
 mod plan;
@@ -11,6 +12,7 @@ mod renamed;
 mod status;
 
 pub use change::*;
+pub use level::*;
 pub use manifest::*;
 pub use migration::*;
 pub use plan::*;

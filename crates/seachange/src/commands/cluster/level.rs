@@ -108,7 +108,10 @@ fn hold_error(error: client::Error) -> anyhow::Error {
 
 async fn raise(request: RaiseRequest, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let decided = admin.raise_level(&request).await?;
+    let decided = admin.raise_level_with_warnings(&request).await?;
+    for warning in &decided.warnings {
+        output::progress(format!("warning: {}", output::one_line(warning)));
+    }
     match (cluster.json, request.dry_run) {
         (true, _) => output::json(&decided),
         (false, true) => output::line(format!(

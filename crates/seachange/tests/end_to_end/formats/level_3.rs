@@ -9,9 +9,11 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Fixtures, assert_blob_and_tokens, ok, raise, replay};
-use crate::binary::{CommandLine, app, program};
+use crate::binary::{CommandLine, app, assert_mentions, program};
 use crate::releases::V0_3_0;
 use crate::served::{NodeProcess, json_of};
+use crate::tables::package;
+use crate::wait::until;
 
 impl Fixtures {
     fn url(&self, directory: &str) -> String {
@@ -74,6 +76,43 @@ async fn assert_all_data(fixtures: &Fixtures, node: &NodeProcess) {
         assert_eq!(released_fields(&found, &recorded["output"]), recorded["output"]);
     }
     assert_blob_and_tokens(fixtures, node);
+}
+
+#[tokio::test]
+async fn raise_warns_about_open_move() {
+    let fixtures = Fixtures::of_level(3);
+    let node = fixtures.serve("data");
+    let line = CommandLine::at(node.http().to_owned());
+    let dry_run = || line.run(&["level", "raise", "--dry-run"]);
+    until(&environment::real::environment(), "the registration", || {
+        dry_run().code == 0
+    })
+    .await;
+    // The fixture has a finalized move, and an open upgrade without moves.
+    assert_eq!(dry_run().err, "");
+
+    let savings = |version: u32, table: &str| {
+        package("ledger-1", "ledger.wasm", |manifest| {
+            manifest
+                .replace("\"ledger\"", "\"savings\"")
+                .replace("ledger.transfers", "savings.transfers")
+                .replace("version = 1", &format!("version = {version}"))
+                .replace("name = \"accounts\"", table)
+        })
+    };
+    let first = savings(1, "name = 'accounts'");
+    let renamed = savings(2, "name = 'wallets'\n[[moves]]\nfrom = 'accounts'\nto = 'wallets'");
+    line.ok(&["app", "install", first.path().to_str().unwrap()]);
+    let change = line.json(&["app", "upgrade", "savings", renamed.path().to_str().unwrap()]);
+    let remedy = format!("`seachange change revert {} --dry-run`", change["id"]);
+    let (checked, raised) = (dry_run(), line.run_json(&["level", "raise"]));
+    for result in [&checked, &raised] {
+        assert_eq!(result.code, 0, "{result:?}");
+        assert_mentions(&result.err, &["warning: ", "savings: accounts", "level 3", &remedy]);
+    }
+    assert_eq!(raised.json()["level"], 4);
+    assert_mentions(raised.json()["warnings"][0].as_str().unwrap(), &[&remedy]);
+    node.stop();
 }
 
 #[tokio::test]

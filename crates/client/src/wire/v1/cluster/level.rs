@@ -81,11 +81,29 @@ pub struct RaiseRequest {
 
 /// The response to `POST /v1/level/raise`, `/hold` and `/release`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct LevelDecided {
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema), schema(as = LevelDecided))]
+#[non_exhaustive]
+pub struct LevelResponse {
     /// The index of the log entry that applied the request. For a dry run, the index at which the request was
     /// evaluated.
     pub index: u64,
     /// The resulting level. For a dry run, the level that would result.
     pub level: u16,
+    /// For a raise or its dry run, descriptions of the open changes that keep the behavior of the previous level. Omitted
+    /// if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(required = false))]
+    pub warnings: Vec<String>,
+}
+
+impl LevelResponse {
+    /// Creates a response without warnings.
+    #[must_use]
+    pub fn new(index: u64, level: u16) -> LevelResponse {
+        LevelResponse {
+            index,
+            level,
+            warnings: Vec::new(),
+        }
+    }
 }

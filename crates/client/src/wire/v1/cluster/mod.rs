@@ -13,7 +13,7 @@ pub use health::{
     ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
     NodeProblem, Readiness,
 };
-pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
+pub use level::{LevelAhead, LevelInfo, LevelKnown, LevelRaised, LevelResponse, RaiseRequest};
 pub use setting::{SettingChanged, SettingList, SettingRecord, SettingRequest};
 pub use status::{
     ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
