@@ -269,7 +269,7 @@ pub struct TableDeclaration {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chain: Vec<u16>,
     /// A JSON Schema of the table's rows. In `manifest.toml`, it can also be the path of a file, relative to the manifest.
-    /// Ignored below level 4. Responses omit this field; see `GET /v1/apps/{app}/internal-commands`.
+    /// Responses omit this field; see `GET /v1/apps/{app}/internal-commands`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "json::field::optional_value")]
     pub schema: Option<serde_json::Value>,
