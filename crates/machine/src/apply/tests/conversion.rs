@@ -47,7 +47,11 @@ impl Run {
     /// Recomputes the row digest from scratch, for comparison with the incremental digest.
     pub(super) fn summed(&self) -> u128 {
         let mut digest = StateDigest::default();
-        let is_digested = |table| table >= ARCHIVE_TABLE || table == crate::calls::model::rows::CALL_TABLE;
+        let reserved = [
+            crate::calls::model::rows::CALL_TABLE,
+            crate::tables::model::timers::TIMER_TABLE,
+        ];
+        let is_digested = |table| table >= ARCHIVE_TABLE || reserved.contains(&table);
         for ((table, key), row) in self.rows.rows.iter().filter(|((table, _), _)| is_digested(*table)) {
             digest.add(RowHash::of(*table, key, row));
         }
