@@ -8,8 +8,9 @@ use sim::explore::run_isolated;
 use sim::script::Script;
 
 /// The scenarios that take more than 12 CPU seconds. Only full runs include them.
-const SLOW: [&str; 4] = [
+const SLOW: [&str; 5] = [
     "laggard-gets-a-snapshot-of-a-newer-version",
+    "outdated-refusal-is-not-reported",
     "rehearsal-detects-broken-version",
     "retry-lands-on-the-new-leader",
     "upgrade-with-unconverted-rows",

@@ -6,8 +6,8 @@ use client::wire::frames::FromClient;
 use client::{Client, Options};
 use edge::limits::CLUSTER_HOPS_MAX;
 use machine::{
-    Body, Change, ChangeId, ClusterId, Fence, Index, PlanTakeover, Serving, Stage, Subject, SubmitError, Takeover,
-    TimeMs,
+    Body, Change, ChangeId, ClusterId, Decision, Fence, Index, PlanTakeover, ReadError, Serving, Stage, Subject,
+    SubmitError, Takeover, TimeMs,
 };
 use serde_json::json;
 
@@ -72,6 +72,62 @@ async fn requests_are_forwarded_to_successor() {
         let response = old.http.call("GET", row, &[("seachange-passed", &passed)], b"").await;
         assert_eq!(response.problem(), (503, "unavailable".into()), "{passed}");
     }
+}
+
+/// Returns blue and green. Blue's node receives `decision` for its next entry, and learns of the handover only when it
+/// catches up.
+async fn lagging_edges(decision: Decision) -> (TestEdge, TestEdge) {
+    let (old, new) = both_edges().await;
+    old.fake.change_with(|state| {
+        let mut current = state.catalog.clone();
+        current.cluster.service.fences += 1;
+        state.caught_up = Some(current);
+        state.catalog.cluster.service.serving = Serving::Here;
+        state.decisions.push_back(Ok(decision));
+    });
+    new.fake.change_with(|state| {
+        let index = state.applied;
+        state.decisions.push_back(Ok(Decision::Done { index }));
+    });
+    (old, new)
+}
+
+#[tokio::test]
+async fn outdated_refusal_is_decided_by_successor() {
+    for (path, code) in [
+        ("/v1/roles/auditor", "unknown_role"),
+        ("/v1/roles/author/holders/ada", "access_invalid"),
+        ("/v1/topics/orders", "unknown_topic"),
+    ] {
+        let (old, new) = lagging_edges(machine::refused(code, "it does not exist")).await;
+        let response = old.http.call("DELETE", path, &[], b"").await;
+        assert_eq!(response.json()["code"], json!(null), "{path}");
+        assert_eq!(new.fake.state.lock().bodies.len(), 1, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn unconfirmed_refusal_is_retryable() {
+    let (old, _new) = lagging_edges(machine::refused("unknown_role", "it does not exist")).await;
+    let unconfirmed = Err(ReadError::Unconfirmed("no quorum".into()));
+    old.fake.change_with(|state| state.confirmations.push_back(unconfirmed));
+    let response = old.http.call("DELETE", "/v1/roles/auditor", &[], b"").await;
+    assert_eq!(response.problem(), (503, "unavailable".into()));
+}
+
+#[tokio::test]
+async fn topic_deletion_after_a_fence_is_not_acknowledged() {
+    let index = Index(1000);
+    let (old, _new) = lagging_edges(Decision::Done { index }).await;
+    let apply_fence = async {
+        old.fake.waits_for(index).await;
+        old.fake.change_with(|state| {
+            state.catalog.cluster.service.fences += 1;
+            state.applied = index;
+        });
+    };
+    let (response, ()) = tokio::join!(old.http.call("DELETE", "/v1/topics/orders", &[], b""), apply_fence);
+    assert_eq!(response.problem().1, "outcome_unknown");
 }
 
 #[tokio::test]
