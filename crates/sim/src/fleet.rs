@@ -181,7 +181,7 @@ impl Fleet {
                 bucket
             }),
             tier: script.tiering.then(|| SimBucket::new(Rng::new(script.seed, "tier"))),
-            native: workloads::native_applications(&script.workloads),
+            native: workloads::native_applications(&script.workloads, &script.steps()),
         })
     }
 

@@ -27,7 +27,7 @@ pub use event::Event;
 pub use read::Error;
 
 use crate::fleet::{Number, Sizes};
-use crate::workloads::Workload;
+use crate::workloads::{MigrationStep, Workload};
 use crate::world::Nanos;
 
 /// A parsed script: the cluster's configuration and the statements to run.
@@ -147,6 +147,25 @@ pub enum Topic {
     Tiering,
     /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
+}
+
+impl Script {
+    /// Returns the steps that the script queues for the migration workload.
+    #[must_use]
+    pub fn steps(&self) -> Vec<MigrationStep> {
+        fn step(action: &Action) -> Option<MigrationStep> {
+            match action {
+                Action::Step(step) => Some(*step),
+                Action::On(_, action) | Action::After(_, action) => step(action),
+                _ => None,
+            }
+        }
+        let steps = self.statements.iter().filter_map(|statement| match statement {
+            Statement::At(_, action) | Statement::Now(action) => step(action),
+            _ => None,
+        });
+        steps.collect()
+    }
 }
 
 impl Default for Script {

@@ -164,9 +164,9 @@ impl fmt::Display for Workload {
     }
 }
 
-/// Returns the native applications that the nodes link in a run with these workloads.
+/// Returns the native applications that the nodes link in a run with these workloads and migration steps.
 #[must_use]
-pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
+pub fn native_applications(workloads: &[Workload], steps: &[MigrationStep]) -> Vec<NativeApplication> {
     let [alarms, reminders] = timers::applications();
     let mut all = vec![NativeApplication::poison(), alarms, expiry::application(), reminders];
     all.extend(migration::versions());
@@ -175,7 +175,7 @@ pub fn native_applications(workloads: &[Workload]) -> Vec<NativeApplication> {
         all.extend(migration::shop_versions());
     }
     all.extend(workloads.contains(&Workload::Calls).then(calls::application));
-    if workloads.contains(&Workload::Reverts) {
+    if workloads.contains(&Workload::Reverts) || steps.contains(&MigrationStep::RevertTickets) {
         all.extend(reverts::versions());
     }
     if workloads.contains(&Workload::Releases) {

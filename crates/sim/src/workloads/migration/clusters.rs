@@ -28,6 +28,8 @@ pub(super) struct Clusters<'c> {
     pub is_following: AtomicBool,
     /// The rules for migrating `shop`. Set once that application is installed.
     pub mapping: OnceLock<Mapping>,
+    /// Whether `tickets` is installed, and has remainders.
+    pub has_tickets: AtomicBool,
 }
 
 impl<'c> Clusters<'c> {
@@ -41,6 +43,7 @@ impl<'c> Clusters<'c> {
             has_switched: false.into(),
             is_following: false.into(),
             mapping: OnceLock::new(),
+            has_tickets: false.into(),
         })
     }
 

@@ -10,10 +10,13 @@ mod records;
 mod registers;
 mod shop;
 mod steps;
+mod tickets;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt, try_join, try_join_all};
 use machine::migration::registry::StateKind;
 use parking_lot::Mutex;
@@ -28,6 +31,7 @@ use self::shop::Shop;
 pub(super) use self::shop::application::versions as shop_versions;
 use self::steps::Operator;
 pub use self::steps::Step;
+use self::tickets::Tickets;
 use super::context::Context;
 use super::{documents, kafka};
 use crate::oracles::watch::Finding;
@@ -52,6 +56,8 @@ enum Part {
     Administration,
     /// The client of `shop`, which starts only if a step selects a mapping.
     Shop,
+    /// The client of `tickets`, which starts only after the step that creates remainders.
+    Tickets,
     /// The Kafka workload, which checks its invariants at every response.
     Kafka,
     /// The calls workload, which runs through takeovers in its own scenario.
@@ -75,12 +81,11 @@ fn parts_of(kind: StateKind) -> &'static [Part] {
         StateKind::Topics => &[Part::Kafka, Part::Administration],
         StateKind::Producers | StateKind::Groups => &[Part::Kafka],
         StateKind::Calls => &[Part::Calls],
+        StateKind::Remainders => &[Part::Tickets],
         // The operator's steps create and check this state.
         StateKind::Migrations | StateKind::Changes => &[],
         // The action `watch` checks that a client of a feed recovers from a switch.
         StateKind::Feeds => &[],
-        // No client reverts a lossy upgrade. The tests of the state machine cover the transfer.
-        StateKind::Remainders => &[],
         // This state describes one cluster, so clients expect nothing of it after a switch.
         StateKind::RetainedTables
         | StateKind::Members
@@ -129,6 +134,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
         .copied()
         .collect();
     let rounds = &Mutex::new(Rounds::default());
+    let (start_tickets, tickets_started) = oneshot::channel();
+    let tickets_started = tickets_started.shared();
     let mut tasks: Vec<BoxFuture<'_, Result<(), Finding>>> = Vec::new();
     // `Records` comes first, because its events must exist before a consumer can commit an offset.
     for &part in &parts {
@@ -138,10 +145,11 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
             Part::Collections => exercise(context, rounds, part, Collections::new(clusters).await?).boxed(),
             Part::Administration => exercise(context, rounds, part, Administration::new(clusters).await?).boxed(),
             Part::Shop => exercise_shop(clusters, rounds).boxed(),
+            Part::Tickets => exercise_tickets(clusters, rounds, tickets_started.clone()).boxed(),
             Part::Kafka => kafka::run(context).boxed(),
         });
     }
-    try_join(try_join_all(tasks), operate(clusters, rounds, parts))
+    try_join(try_join_all(tasks), operate(clusters, rounds, parts, start_tickets))
         .await
         .map(drop)
 }
@@ -181,12 +189,32 @@ async fn exercise_shop(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>) -> Resul
     }
 }
 
-async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, parts: BTreeSet<Part>) -> Result<(), Finding> {
+async fn exercise_tickets(
+    clusters: &Clusters<'_>,
+    rounds: &Mutex<Rounds>,
+    started: impl Future<Output = Result<(), oneshot::Canceled>>,
+) -> Result<(), Finding> {
+    // Polling would change the schedule of the runs that do not have this client.
+    if started.await.is_err() {
+        return Ok(());
+    }
+    exercise(clusters.context, rounds, Part::Tickets, Tickets::new(clusters).await?).await
+}
+
+async fn operate(
+    clusters: &Clusters<'_>,
+    rounds: &Mutex<Rounds>,
+    parts: BTreeSet<Part>,
+    start_tickets: oneshot::Sender<()>,
+) -> Result<(), Finding> {
+    let mut start_tickets = Some(start_tickets);
+    let has_tickets = || clusters.has_tickets.load(Ordering::Relaxed);
     let (context, mut operator) = (clusters.context, Operator::new(clusters));
     let verifiers = || {
         let verifies = |part: &Part| match part {
             Part::Records | Part::Collections | Part::Administration => true,
             Part::Shop => clusters.mapping.get().is_some(),
+            Part::Tickets => has_tickets(),
             Part::Kafka | Part::Calls => false,
         };
         parts.iter().copied().filter(verifies).collect()
@@ -199,6 +227,9 @@ async fn operate(clusters: &Clusters<'_>, rounds: &Mutex<Rounds>, parts: BTreeSe
                 clusters.back_off().await;
                 continue;
             }
+        }
+        if let Some(start) = start_tickets.take_if(|_| has_tickets()) {
+            start.send(()).ok();
         }
         rounds.lock().pending = verifiers();
         while !rounds.lock().pending.is_empty() {
@@ -221,7 +252,7 @@ mod tests {
 
     #[test]
     fn every_moved_kind_has_a_client() {
-        for &kind in StateKind::ALL.iter().filter(|kind| **kind != StateKind::Remainders) {
+        for &kind in StateKind::ALL {
             let is_local = matches!(kind.treatment(), Treatment::Local(_));
             assert!(is_local || !parts_of(kind).is_empty(), "{kind:?}");
         }

@@ -16,9 +16,11 @@ use seachange::commands::apps::package::{Package, PlanOptions};
 use super::application::{self, APPLICATION};
 use super::clusters::Clusters;
 use super::shop::{self, Mapping, application::APPLICATION as SHOP};
+use super::tickets::Tickets;
 use crate::operator;
 use crate::oracles::watch::Finding;
 use crate::workloads::context::ensure;
+use crate::workloads::reverts::application::{self as tickets, APPLICATION as TICKETS};
 
 /// Everything that has to be migrated in every run. Each name has at least one migration.
 const SUBJECTS: [&str; 5] = [APPLICATION, "documents", "ledger", "bench", TOPICS_APPLICATION];
@@ -41,6 +43,8 @@ pub enum Step {
     InstallNext,
     /// Installs `shop`, whose migrations then use this mapping. Only [`Step::InstallNext`] may precede it.
     InstallShop(Mapping),
+    /// Installs `tickets`, and reverts a lossy upgrade of it in the first cluster. It must precede every copy.
+    RevertTickets,
     /// Copies everything once, without following.
     Copy,
     /// Copies everything, and keeps following. After a revert, it replaces a migration that has lookups.
@@ -53,17 +57,20 @@ pub enum Step {
     Switch,
     /// Asks the serving cluster to revert its takeover.
     Revert,
-    /// Finalizes the last takeover. It must be the last step.
+    /// Finalizes the last takeover. Only [`Step::UpgradeTickets`] may follow it.
     Finalize,
+    /// Repeats the upgrade of [`Step::RevertTickets`] in the serving cluster. It must be the last step.
+    UpgradeTickets,
 }
 
 impl Step {
     /// Every step.
-    pub const ALL: [Step; 11] = [
+    pub const ALL: [Step; 13] = [
         Step::InstallNext,
         Step::InstallShop(Mapping::Filter),
         Step::InstallShop(Mapping::Split),
         Step::InstallShop(Mapping::Lookup),
+        Step::RevertTickets,
         Step::Copy,
         Step::Follow,
         Step::TrimJournal,
@@ -71,6 +78,7 @@ impl Step {
         Step::Switch,
         Step::Revert,
         Step::Finalize,
+        Step::UpgradeTickets,
     ];
 
     /// Returns the keyword used in scripts.
@@ -81,6 +89,7 @@ impl Step {
             Step::InstallShop(Mapping::Filter) => "shop-with-filter",
             Step::InstallShop(Mapping::Split) => "shop-with-split",
             Step::InstallShop(Mapping::Lookup) => "shop-with-lookup",
+            Step::RevertTickets => "revert-tickets",
             Step::Copy => "copy",
             Step::Follow => "follow",
             Step::TrimJournal => "trim-journal",
@@ -88,6 +97,7 @@ impl Step {
             Step::Switch => "switch",
             Step::Revert => "revert",
             Step::Finalize => "finalize",
+            Step::UpgradeTickets => "upgrade-tickets",
         }
     }
 }
@@ -140,12 +150,14 @@ impl<'c> Operator<'c> {
         match step {
             Step::InstallNext => {}
             Step::InstallShop(mapping) => self.install_shop(mapping).await?,
+            Step::RevertTickets => self.revert_tickets().await?,
             Step::Copy => self.copy().await?,
             Step::Follow => self.follow().await?,
             Step::TrimJournal => self.trim_journals().await?,
             Step::Diverge => self.diverge().await?,
             Step::Switch | Step::Revert => self.hand_over(step).await?,
             Step::Finalize => self.finalize().await?,
+            Step::UpgradeTickets => self.upgrade_tickets().await?,
         }
         self.check_verdicts().await
     }
@@ -163,12 +175,35 @@ impl<'c> Operator<'c> {
         selected.map_err(|_| ("set-up", "a script can install shop only once".to_owned()))
     }
 
+    async fn revert_tickets(&self) -> Result<(), Finding> {
+        for admin in &self.clusters.sides {
+            let install = || install(admin, TICKETS, || tickets::package(1, false));
+            self.clusters.context.retry(install).await;
+        }
+        Tickets::new(self.clusters).await?.create_remainders().await?;
+        self.clusters.has_tickets.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn upgrade_tickets(&self) -> Result<(), Finding> {
+        ensure(self.has_tickets(), "set-up", || {
+            "the step revert-tickets must precede upgrade-tickets".to_owned()
+        })?;
+        let mut tickets = Tickets::new(self.clusters).await?;
+        tickets.upgrade(self.source()).await.map(drop)
+    }
+
+    fn has_tickets(&self) -> bool {
+        self.clusters.has_tickets.load(Ordering::Relaxed)
+    }
+
     fn mapping(&self) -> Option<Mapping> {
         self.clusters.mapping.get().copied()
     }
 
     fn subjects(&self) -> Vec<&'static str> {
-        SUBJECTS.into_iter().chain(self.mapping().map(|_| SHOP)).collect()
+        let optional = [self.mapping().map(|_| SHOP), self.has_tickets().then_some(TICKETS)];
+        SUBJECTS.into_iter().chain(optional.into_iter().flatten()).collect()
     }
 
     fn has_switched(&self) -> bool {

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 
 use super::model::{Model, Operation, detail_field};
 
-pub(super) const APPLICATION: &str = "tickets";
+pub(in crate::workloads) const APPLICATION: &str = "tickets";
 pub(super) const VERSION_MAX: u16 = 4;
 
 /// The payload of the command `write`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Batch {
+pub(in crate::workloads) struct Batch {
     pub operations: Vec<(String, Operation)>,
     /// The version that traps after it has performed the operations.
     pub traps_in: Option<u16>,
@@ -30,7 +30,7 @@ pub(super) fn number(version: u16, is_fix: bool) -> u32 {
     2 * u32::from(version) - 1 + u32::from(is_fix)
 }
 
-pub(super) fn package(version: u16, is_fix: bool) -> anyhow::Result<Package> {
+pub(in crate::workloads) fn package(version: u16, is_fix: bool) -> anyhow::Result<Package> {
     let number = number(version, is_fix);
     let converts: Vec<u16> = (1..version).collect();
     let mut manifest = format!(

@@ -3,8 +3,8 @@
 //! The application stores the model in a table that is never converted, and updates it in the same command as the rows.
 //! The check is therefore exact even if a request is delayed or repeated, or its outcome is unknown.
 
-mod application;
-mod model;
+pub(super) mod application;
+pub(super) mod model;
 
 use anyhow::Context as _;
 use client::wire::{CommandOutcome, Stage};
@@ -86,7 +86,7 @@ async fn upgrade(context: &Context, client: &Client, version: u16, previous: u64
 }
 
 /// Plans an upgrade unless a change after `previous` is open. Returns the id of that change once it has switched.
-async fn plan(admin: &Admin, version: u16, previous: u64) -> anyhow::Result<Option<u64>> {
+pub(super) async fn plan(admin: &Admin, version: u16, previous: u64) -> anyhow::Result<Option<u64>> {
     let mut changes = admin.changes().await?.changes;
     changes.retain(|it| it.application == APPLICATION && it.id > previous && !it.finalize && !it.stage.is_final());
     if let Some(change) = changes.pop() {

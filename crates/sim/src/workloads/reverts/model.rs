@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// A write to one ticket. Every operation except `Delete` creates the ticket if it does not exist.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) enum Operation {
+pub(in crate::workloads) enum Operation {
     Delete,
     /// Changes the field that all versions share.
     Increment,
@@ -19,7 +19,7 @@ pub(super) enum Operation {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum State {
+pub(in crate::workloads) enum State {
     #[default]
     Open,
     /// A value that only the active version has. Other versions read it as `Open`.
