@@ -125,7 +125,8 @@ impl HeapReset {
 
     /// Copies the parts at which the heap or the snapshot was written. Returns `false` if those are unknown.
     fn copy_tracked(&mut self, restoration: Restoration, memory: &mut [u8]) -> bool {
-        self.tracked.take_if(|(tracked, _)| *tracked != restoration);
+        self.tracked
+            .take_if(|(tracked, tracker)| *tracked != restoration || tracker.has_given_up());
         let Some((_, tracker)) = &self.tracked else {
             return false;
         };

@@ -59,6 +59,11 @@ impl Tracker {
             .then_some(tracker)
     }
 
+    /// Returns whether so many pages were written that all of them count as written.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.0.written_count.load(Relaxed) > WRITTEN_PAGES_MAX
+    }
+
     /// Returns the written pages, as offsets in the memory.
     pub(super) fn written(&self) -> impl Iterator<Item = Range<usize>> {
         let Pages { start, page_bytes, .. } = *self.0;
@@ -107,6 +112,7 @@ impl Pages {
     }
 
     fn mark_all(&self) {
+        self.written_count.store(WRITTEN_PAGES_MAX + 1, Relaxed);
         self.is_written.iter().for_each(|it| it.store(true, Relaxed));
         // This only joins mappings again. If it failed nevertheless, the engine would later write to a protected page.
         if !self.protect(0..self.is_written.len(), WRITABLE) {
