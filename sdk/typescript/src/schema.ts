@@ -42,7 +42,7 @@ export class Schema<T> {
   readonly isBytes: boolean;
   /** Whether the schema contains one of a library that does not provide JSON Schemas. */
   readonly isOpaque: boolean;
-  /** Whether the schema contains a condition of `refine`, which its JSON Schema does not show. */
+  /** Whether the schema may have conditions that its JSON Schema does not show, from `refine` or from a library. */
   readonly isRefined: boolean;
   /** Returns the JSON Schema. */
   readonly toJSON: () => JsonSchema;
@@ -274,6 +274,7 @@ export const s = {
     const inner = acceptsUndefined(validate) ? ANYTHING : JSON_VALUE;
     return new Schema(define("standard", [inner], [], refinement), toJSON, {
       ...inner,
+      isRefined: true,
       isOpaque: !standard.jsonSchema,
     });
   },

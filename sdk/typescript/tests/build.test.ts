@@ -111,6 +111,7 @@ test("row schema describes stored rows", () => {
     properties: { name: { type: "string" }, n: { type: "number", default: 1 } },
     required: ["name"],
     "x-decoder": "typescript",
+    "x-refined": true,
   });
 });
 
