@@ -52,7 +52,7 @@ enum Sent {
         schema: RowSchema,
         superseded: Vec<RowSchema>,
     },
-    /// A record of a reverted move. It is sent with the move's first source table.
+    /// A record of a reverted move. It is sent with the source table whose name sorts first.
     Moved {
         sent: SentGroups,
     },
@@ -85,7 +85,7 @@ impl Catalog {
     /// Returns the stores of a table that are sent to a cluster that takes over.
     pub fn sent_stores<'c>(&'c self, name: &'c str, table: &'c str) -> impl Iterator<Item = &'c Store> {
         self.stores(name).iter().filter(move |store| {
-            let moved_from = self.sent_sources(name, store).into_iter().next();
+            let moved_from = self.sent_sources(name, store).into_iter().min();
             (active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
                 || moved_from.is_some_and(|(first, _)| first == table))
                 && (store.is_marker()
@@ -300,7 +300,7 @@ impl Machine {
         };
         match sent {
             Sent::Table { active, .. } if active == own && takeover.is_reverse() && takeover.has_client_state => {
-                self.discard_outdated_stores(name, table);
+                self.discard_outdated_stores(takeover.plan.cluster, name, table);
                 Ok(())
             }
             Sent::Reverted {
@@ -350,8 +350,14 @@ impl Machine {
     }
 
     /// Discards the values from the period in which this cluster last served. The source may have changed or purged them.
-    fn discard_outdated_stores(&mut self, name: &str, table: &str) {
-        let outdated: Vec<TableId> = self.catalog.sent_stores(name, table).map(|store| store.id).collect();
+    fn discard_outdated_stores(&mut self, source: ClusterId, name: &str, table: &str) {
+        let catalog = &self.catalog;
+        let is_replaced = |store: &&Store| {
+            let mut tables = catalog.sent_sources(name, store).into_iter();
+            tables.all(|(table, _)| catalog.shape_for_remainders(source, name, table).is_ok())
+        };
+        let outdated = catalog.sent_stores(name, table).filter(is_replaced);
+        let outdated: Vec<TableId> = outdated.map(|store| store.id).collect();
         if !outdated.is_empty() {
             stores::discard(self.catalog_mut(), name, &|store| outdated.contains(&store.id));
             stores::add_displaced_stores(self.catalog_mut(), name);

@@ -373,3 +373,34 @@ fn old_values_end_with_an_unlinked_row() {
         assert!(!shop.stores_text("499"));
     }
 }
+
+#[test]
+fn unlinked_part_keeps_its_old_values() {
+    let mut shop = shop(&["users", "codes"]);
+    let mut layout = merged();
+    layout.contract.moves[1] = table_move("codes", "users", programs("user", "part"), programs("id", "back"));
+    shop.code.program = Rc::new(|name, input| match name {
+        "part" => json!({"name": input["target"]["name"], "id": input["key"]}),
+        "back" if input["document"].is_null() => Value::Null,
+        "back" => json!({"user": "ada"}),
+        _ => input["document"][name].clone(),
+    });
+    shop.write(json!([["users", "ada", {"name": "Ada"}], ["codes", "1", {"user": "ada", "price": 499}]]));
+    shop.upgrade(&layout);
+    shop.put("users", "ada", json!({"name": "Ada"}));
+    shop.revert();
+    assert_eq!(shop.rows("codes"), json!({}));
+    assert_eq!(shop.retained(Purpose::Displaced), ["ada/price=499"]);
+}
+
+#[test]
+fn failing_key_program_displaces_nothing() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&rekeyed());
+    shop.put("users", "pinned", json!({"id": "1", "uuid": "u1"}));
+    shop.revert();
+    shop.put("users", "1", json!({"id": "1", "uuid": 5}));
+    shop.put("users", "1", json!({"id": "1", "uuid": "u1", "n": 1}));
+    shop.upgrade(&rekeyed());
+    assert_eq!(shop.rows("users"), json!({"pinned": {"id": "1", "uuid": "u1", "n": 1}}));
+}

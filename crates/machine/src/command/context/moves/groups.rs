@@ -130,7 +130,7 @@ impl<'a> CommandContext<'a> {
             Some(directed) => self.derived_expiry(directed, &group.sources)?,
             None => None,
         };
-        if group.expiry.is_some_and(|expiry| expiry.derived == derived) {
+        if group.anchor.is_none() && group.expiry.is_some_and(|expiry| expiry.derived == derived) {
             group.items.clear();
         }
         self.put_record(store, key, Some(&group))

@@ -294,7 +294,19 @@ impl<'a> CommandContext<'a> {
         };
         let before = self.reversed(directed, key, &original, document, None)?;
         let items = patch::difference(Some(&actual), before.as_deref());
-        self.displace_old(directed, directed.source(key), &items)
+        self.displace_old(directed, directed.source(key), &items)?;
+        // A revert deletes the target row, so another part of a merged row must hold the values too.
+        let forward = DirectedMove {
+            back: false,
+            ..directed
+        };
+        for (table, place) in self.sources_of(forward, key)? {
+            if self.row(table, &place)?.is_some() {
+                let part = RowId::new(&directed.stored_move().spec.from, table, &place);
+                return self.displace_old(directed, part, &items);
+            }
+        }
+        Ok(())
     }
 
     fn displace_old(&mut self, directed: DirectedMove<'a>, at: RowId<'_>, items: &[Item]) -> Result<(), Misuse> {

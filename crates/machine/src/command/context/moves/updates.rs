@@ -104,21 +104,25 @@ impl<'a> CommandContext<'a> {
             return self.insert_group(store, &group);
         }
         let (old, mut new) = (self.derive(directed, &before)?, self.derive(directed, &after)?);
-        // An anchor must not outlive a row that it copies.
-        let is_deletion = before.iter().any(|row| row_of(&after, row.table).is_none());
-        if may_defer && !is_deletion && (old.is_none() || new.is_none()) {
-            // Writing a row replaces its expiry time.
-            (group.anchor, group.expiry, group.is_rewritten) = (Some(before), None, true);
-            return self.insert_group(store, &group);
-        }
-        group.anchor = None;
         let is_changed = |table: TableId| row_of(&before, table) != row_of(&after, table);
-        // The values of a deleted part are deleted with it, unless it is unknown which values those are.
-        let holder = after.iter().find(|row| is_changed(row.table) || old.is_none()).cloned();
         let changed = directed
             .sharing_target()
             .filter(|one| is_changed(one.stored_move().from));
-        for one in changed.filter(|one| one.stored_move().is_linked) {
+        let changed: Vec<_> = changed.collect();
+        let mut is_unknown = old.is_none() || new.is_none();
+        for one in changed.iter().filter(|one| one.direction().key.is_some()) {
+            let [old, new] = [&before, &after].map(|rows| row_of(rows, one.stored_move().from));
+            is_unknown |= self.key_for(*one, new)?.is_none() && self.key_for(*one, old)?.is_some();
+        }
+        // An anchor must not outlive a row that it copies, and an empty one would not show that a row was deleted.
+        let can_anchor = !before.is_empty() && before.iter().all(|row| row_of(&after, row.table).is_some());
+        if may_defer && can_anchor && is_unknown {
+            (group.anchor, group.is_rewritten) = (Some(before), true);
+            return self.insert_group(store, &group);
+        }
+        group.anchor = None;
+        let mut holder = after.iter().find(|row| is_changed(row.table)).cloned();
+        for one in changed.into_iter().filter(|one| one.stored_move().is_linked) {
             let is_routed = self.update_link(one, &mut group, &before, &after)?;
             if is_routed {
                 return self.insert_group(store, &group);
@@ -131,7 +135,11 @@ impl<'a> CommandContext<'a> {
         }
         let displaced = match old.zip(new).filter(|_| !after.is_empty()) {
             Some((old, new)) => rebase_group(&mut group, old, new),
-            None => std::mem::take(&mut group.items),
+            None => {
+                // The values of a deleted part are deleted with it, unless it is unknown which values those are.
+                holder = holder.or_else(|| after.first().cloned());
+                std::mem::take(&mut group.items)
+            }
         };
         if let Some(row) = holder {
             let at = RowId::new(&store.table, row.table, &row.key);
@@ -161,8 +169,8 @@ impl<'a> CommandContext<'a> {
             group.sources.retain(|(other, _)| *other != table);
             return Ok(false);
         };
-        let key = self.key_for(one, Some(row))?;
-        if one.direction().key.is_none() || key == self.key_for(one, row_of(before, table))? {
+        let key = self.key_for(one, Some(row))?.flatten();
+        if one.direction().key.is_none() || key == self.key_for(one, row_of(before, table))?.flatten() {
             return Ok(one.stored_move().spec.is_whole() && group.is_absent());
         }
         match key.filter(|_| group.sources.len() == 1 && !group.is_absent()) {
@@ -204,13 +212,12 @@ impl<'a> CommandContext<'a> {
         self.in_later_shape(one, &row.key, document, true)
     }
 
-    /// Returns the target key of a source row. Returns `None` if there is none, or if a program fails.
-    fn key_for(&mut self, one: DirectedMove<'a>, row: Option<&SourceRow>) -> Result<Option<Bytes>, Misuse> {
+    /// Returns the target key of a source row, if it has one. The outer `None` means that a program fails.
+    fn key_for(&mut self, one: DirectedMove<'a>, row: Option<&SourceRow>) -> Result<Option<Option<Bytes>>, Misuse> {
         let Some(row) = row else {
-            return Ok(None);
+            return Ok(Some(None));
         };
-        let key = (self.program_document(one, row)).and_then(|document| self.target_key(one, &row.key, &document));
-        Ok(attempt(key)?.flatten())
+        attempt((self.program_document(one, row)).and_then(|document| self.target_key(one, &row.key, &document)))
     }
 
     /// Returns the result of moving `rows` into an empty table, or `None` if a program fails or is missing.
