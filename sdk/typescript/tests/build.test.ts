@@ -116,7 +116,10 @@ test("row schema describes stored rows", () => {
 });
 
 test("row schema reports nested conditions", () => {
-  const files = build("", 'tables: [table("t", s.object({ n: s.array(s.integer().refine((n) => n > 0, "positive")) }))]');
+  const files = build(
+    "",
+    'tables: [table("t", s.object({ n: s.array(s.integer().refine((n) => n > 0, "positive")) }))]',
+  );
   assert.equal(JSON.parse(files.get("schemas/tables/t.json") ?? "")["x-refined"], true);
 });
 
