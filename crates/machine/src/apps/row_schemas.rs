@@ -157,6 +157,10 @@ fn warning(table: &str, (writer, written): Side<'_>, (reader, read): Side<'_>, i
             Compatibility::Undecidable { field } => {
                 format!("the schemas of {} cannot be compared", describe_field(&field))
             }
+            // The row check runs the new version's conditions, but nothing runs those of the revert target.
+            Compatibility::Compatible if !is_forward && read.parsed().is_refined && read != written => {
+                format!("version {reader} has conditions that its schema does not show")
+            }
             // `conflict` reports rows that the revert target cannot read.
             Compatibility::Compatible | Compatibility::Incompatible { .. } => return None,
         },

@@ -41,7 +41,7 @@ pub(super) fn preview(shop: &Shop, new: &Layout) -> crate::change::Preview {
     let mut plan = PlanApplication {
         manifest: Run::manifest(3, 1, &[]),
         code: Code::Native,
-        finalize: false,
+        finalize: new.finalize,
     };
     plan.manifest.tables.clone_from(&new.tables);
     let safeguards = Safeguards {
@@ -90,11 +90,17 @@ fn replacement_is_compared_with_revert_target() {
 fn uncertain_comparisons_warn() {
     let none = Layout::new(&[table("t", 1, &[])], &[]);
     let pattern = |pattern| declaring(1, json!({"a": {"type": "string", "pattern": pattern}}));
+    let mut refined = fields("a");
+    for schema in refined.contract.row_schemas.values_mut() {
+        *schema = RowSchema::new(schema.text().replacen('{', r#"{"x-refined":true,"#, 1));
+    }
     for (old, new, expected) in [
         (&none, &none, 0),
         (&fields("a"), &fields("ab"), 0),
         (&fields("ab"), &fields("ac"), 0),
         (&with_serde(fields("ab")), &with_serde(fields("ac")), 1),
+        (&refined, &fields("a"), 1),
+        (&refined, &refined, 0),
         (&none, &fields("a"), 1),
         (&fields("a"), &none, 1),
         (&pattern("x"), &pattern("y"), 1),

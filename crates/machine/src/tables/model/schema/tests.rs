@@ -424,3 +424,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn fields_stay_with_their_variant() {
+    let union = |card, bank| json!({"oneOf": [tagged("card", card), tagged("bank", bank)]});
+    let old = parse(&union(json!({}), json!({})));
+    let new = parse(&union(
+        json!({"note?": {}, "cvv?": {}, "ref?": of("integer")}),
+        json!({"note?": {}, "ref?": of("string")}),
+    ));
+    let stored = br#"{"t":"card","note":1,"cvv":2,"ref":7}"#;
+    let (document, displaced) = preserve(&old, &[&new], stored, br#"{"t":"bank"}"#).unwrap();
+    let displaced: Vec<_> = displaced.iter().map(|item| item.pointer.as_str()).collect();
+    assert_eq!(document, r#"{"t":"bank","note":1}"#);
+    assert_eq!(displaced, ["/cvv", "/ref"]);
+}

@@ -84,7 +84,8 @@ fn find_undeclared(one: &Schema, other: &Schema) -> Option<bool> {
 ///
 /// A field is displaced if `writer` would reject it, or if the document would be too large. A changed array is displaced
 /// if it loses undeclared fields. A value that is too complex to examine is also displaced, so that nothing is lost.
-/// So is a field of one of the schemas `others` that the write appears to rename, if either version uses Serde.
+/// So is a field that one of the schemas `others` has only for another variant than the written one, or that the write
+/// appears to rename, if either version uses Serde.
 pub(crate) fn preserve(
     writer: &Schema,
     others: &[&Schema],
@@ -104,7 +105,9 @@ pub(crate) fn preserve(
         return None;
     }
     let mut document = patch::restore(Some(Bytes::copy_from_slice(written)), &kept, &mut displaced)?;
-    if document != written && writer.violation(&document).is_some() && writer.violation(written).is_none() {
+    let is_broken = |schema: &Schema| schema.violation(&document).is_some() && schema.violation(written).is_none();
+    let breaks_other = || others.iter().any(|it| is_broken(it) && it.violation(stored).is_none());
+    if document != written && (is_broken(writer) || breaks_other()) {
         document = Bytes::copy_from_slice(written);
         displaced.extend(kept);
     }
@@ -230,7 +233,7 @@ impl<'s> Walk<'s> {
         } else if let Some((stored, written)) = members(stored).zip(members(written)) {
             let containers = self.variants(&containers, &[&stored, &written])?;
             let renamed = self.renamed(&containers, pointer, &stored, &written)?;
-            let mut is_open = None;
+            let (parent, mut is_open) = (pointer, None);
             for (name, value) in &stored {
                 let new = written.get(name);
                 if new == Some(value) {
@@ -243,6 +246,9 @@ impl<'s> Walk<'s> {
                     Some(new) => self.merge(&declared, &pointer, value, new, depth + 1)?,
                     None if !declared.is_empty() => {}
                     None if renamed.contains(&**name) => self.displaced.push(item(&pointer, value)),
+                    None if self.leaves_variant(parent, (name, value), &stored, &written)? => {
+                        self.displaced.push(item(&pointer, value));
+                    }
                     None if *is_open.get_or_insert_with(|| self.is_open(&containers, &written, depth)) => {
                         self.kept.push(item(&pointer, value))
                     }
@@ -253,6 +259,42 @@ impl<'s> Walk<'s> {
             self.displaced.push(item(pointer, stored));
         }
         Some(())
+    }
+
+    /// Returns the alternatives that can describe the object at `pointer`, which leads through no array.
+    fn objects_at(&mut self, pointer: &str) -> Option<Vec<&'s Alternative>> {
+        let mut objects = self.alternatives(&Nodes::from_iter(self.schema.root), Kind::Object)?;
+        for name in pointer.split('/').skip(1) {
+            let nodes = self.member(&objects, &name.replace("~1", "/").replace("~0", "~"))?;
+            objects = self.alternatives(&nodes, Kind::Object)?;
+        }
+        Some(objects)
+    }
+
+    /// Returns whether another schema has a field for the stored variant of the object at `pointer`, and has no field with
+    /// that name and value for the written variant.
+    fn leaves_variant(
+        &mut self,
+        pointer: &str,
+        (name, value): (&str, &[u8]),
+        stored: &Members<'_>,
+        written: &Members<'_>,
+    ) -> Option<bool> {
+        for other in self.others {
+            let mut walk = Walk::new(other, self.budget.0);
+            let objects = walk.objects_at(pointer)?;
+            let mut accepts = |members: &Members<'_>| {
+                let variants = walk.variants(&objects, &[members])?;
+                let mut nodes = walk.member(&variants, name)?.into_iter();
+                Some(nodes.any(|id| other.check(id, value, 0, &mut walk.budget).is_none()))
+            };
+            let is_left = objects.len() > 1 && accepts(stored)? && !accepts(written)?;
+            self.budget = walk.budget;
+            if is_left {
+                return Some(true);
+            }
+        }
+        Some(false)
     }
 
     /// Returns the old names of the fields that a write appears to rename in the object at `pointer`.
@@ -273,11 +315,7 @@ impl<'s> Walk<'s> {
                 continue;
             }
             let mut walk = Walk::new(other, self.budget.0);
-            let mut before = walk.alternatives(&Nodes::from_iter(other.root), Kind::Object)?;
-            for name in pointer.split('/').skip(1) {
-                let nodes = walk.member(&before, &name.replace("~1", "/").replace("~0", "~"))?;
-                before = walk.alternatives(&nodes, Kind::Object)?;
-            }
+            let before = walk.objects_at(pointer)?;
             self.budget = walk.budget;
             for old in before {
                 for new in objects {
