@@ -181,6 +181,8 @@ pub(crate) struct CommandContext<'a> {
     writes_allowed: bool,
     /// Whether the current write is a copy, which replaces undeclared fields too.
     is_copying: bool,
+    /// The time of the expiry that this context carries out, instead of a command.
+    due_expiry: Option<TimeMs>,
     time: TimeMs,
     expiry_clock: ExpiryClock,
     index: Index,
@@ -209,6 +211,7 @@ impl<'a> CommandContext<'a> {
             indexing: None,
             writes_allowed: true,
             is_copying: false,
+            due_expiry: None,
             time,
             expiry_clock: ExpiryClock::at(time),
             index,
@@ -221,6 +224,12 @@ impl<'a> CommandContext<'a> {
     pub(crate) fn sent_by(mut self, caller: &Option<Arc<Caller>>) -> Self {
         self.caller.clone_from(caller);
         self
+    }
+
+    /// Deletes a row whose expiry time `due` has passed.
+    pub(crate) fn delete_expired(&mut self, table: &str, key: &[u8], due: TimeMs) -> Result<(), Misuse> {
+        self.due_expiry = Some(due);
+        self.delete(table, key)
     }
 
     /// Creates a read-only context for a query.

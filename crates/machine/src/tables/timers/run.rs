@@ -61,7 +61,7 @@ impl Machine {
                 return self.postpone(timer, &document, world);
             }
             self.expire_remainder(index, application, table, key, world)?;
-            let has_failed = self.delete_expired_row(index, position, application, table, key, world)?;
+            let has_failed = self.delete_expired_row(index, position, application, table, timer, world)?;
             if has_failed && self.catalog.has(Feature::HiddenExpiredRows) {
                 // Without its timer, the expired row would be visible again.
                 self.postpone(timer, &document, world)?;
@@ -180,10 +180,10 @@ impl Machine {
         position: usize,
         application: &str,
         table: TableId,
-        key: &[u8],
+        timer: &Due,
         world: &mut World<'_>,
     ) -> Result<bool, Stop> {
-        let catalog = self.catalog.clone();
+        let (catalog, key) = (self.catalog.clone(), &timer.key[..]);
         // Rows that moved to another table have separate expiry timers, which also delete the original rows.
         let tables = Tables::of(&catalog, application);
         let Some((tables, name)) = tables.and_then(|tables| tables.name(table).map(|name| (tables, name))) else {
@@ -192,7 +192,7 @@ impl Machine {
         let seed = (index.0, position as u64);
         let read = &*world.txn;
         let mut context = CommandContext::writing(&tables, read, world.converter, self.position.time, index, seed);
-        let mut outcome = match crate::Context::delete(&mut context, name, key) {
+        let mut outcome = match context.delete_expired(name, key, timer.at) {
             Ok(()) => CallOutcome::Done(Bytes::new()),
             Err(misuse) => CallOutcome::Trapped(Trap::Misuse(misuse)),
         };

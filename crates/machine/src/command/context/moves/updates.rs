@@ -6,9 +6,9 @@ use super::DirectedMove;
 use super::groups::orphan;
 use crate::command::context::remainders::attempt;
 use crate::command::context::{CommandContext, RowId};
-use crate::tables::model::remainders::rows::{Group, Source, SourceRow};
+use crate::tables::model::remainders::rows::{Expiry, Group, Source, SourceRow};
 use crate::tables::model::remainders::{Store, patch};
-use crate::{Misuse, TableId};
+use crate::{Misuse, TableId, TimeMs};
 
 /// A group whose values may have been overwritten.
 pub(crate) struct PendingGroup<'a> {
@@ -17,6 +17,8 @@ pub(crate) struct PendingGroup<'a> {
     group: Group,
     /// The source rows that the group's values refer to.
     before: Vec<SourceRow>,
+    /// The expiry time of the written row, if that is the reason for its deletion.
+    expired: Option<TimeMs>,
 }
 
 fn row_of(rows: &[SourceRow], table: TableId) -> Option<&SourceRow> {
@@ -44,11 +46,17 @@ impl<'a> CommandContext<'a> {
                     Some(anchor) => anchor,
                     None => self.source_rows(directed, &group.sources)?,
                 };
+                let expired = if self.is_expired(at.id, at.key)? {
+                    self.expiry_of(at.id, at.key)?
+                } else {
+                    self.due_expiry
+                };
                 pending.push(PendingGroup {
                     store,
                     directed,
                     group,
                     before,
+                    expired,
                 });
             }
         }
@@ -65,7 +73,40 @@ impl<'a> CommandContext<'a> {
         if pending.store.target().is_some() {
             indexing.moved.extend(sources);
         }
+        if self.detach_survivor(&pending)? {
+            return Ok(());
+        }
         self.reconcile(pending, true)
+    }
+
+    /// Retains a whole target row whose last source row has expired, if the new version has given it a longer life. That
+    /// happens to the parts of a split row, which expires with its main part. Returns whether it has done so.
+    fn detach_survivor(&mut self, pending: &PendingGroup<'a>) -> Result<bool, Misuse> {
+        let PendingGroup { store, directed, .. } = *pending;
+        let mut group = pending.group.clone();
+        let survives = |it: &Expiry| it.derived == pending.expired && it.actual.is_none_or(|at| at > self.time);
+        let Some(expiry) = group.expiry.filter(|it| pending.expired.is_some() && survives(it)) else {
+            return Ok(false);
+        };
+        if group.anchor.is_some() || self.any_exists(&group.sources)? {
+            return Ok(false);
+        }
+        let derived = self.derive(directed, &pending.before)?;
+        let Some(document) = derived.and_then(|it| patch::restore(it, &group.items, &mut Vec::new())) else {
+            return Ok(false);
+        };
+        self.remove_group(store, &group)?;
+        let linked = directed.sharing_target().filter(|one| one.stored_move().is_linked);
+        for one in linked {
+            group.sources.retain(|(table, _)| *table != one.stored_move().from);
+        }
+        group.items = vec![patch::Item::whole(Some(document))];
+        group.expiry = expiry.actual.map(|_| Expiry {
+            derived: None,
+            ..expiry
+        });
+        self.insert_group(store, &group)?;
+        Ok(true)
     }
 
     /// Makes the decision that [`Self::update_group`] has left open, for a source row that is being moved.
@@ -86,6 +127,7 @@ impl<'a> CommandContext<'a> {
             directed,
             group,
             before,
+            expired: None,
         };
         self.reconcile(pending, false)
     }
@@ -96,6 +138,7 @@ impl<'a> CommandContext<'a> {
             directed,
             mut group,
             before,
+            ..
         } = pending;
         let mut after = self.source_rows(directed, &group.sources)?;
         self.remove_group(store, &group)?;
