@@ -87,13 +87,14 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_skipped_moves(catalog, before, plan, safeguards, &mut checks);
+        checks.extend(moves::warnings(catalog, before, plan, safeguards).map(|what| warning("moves", what)));
         let schemas = super::row_schemas::warnings(catalog, plan, safeguards).into_iter();
         checks.extend(schemas.map(|what| warning("row_schemas", what)));
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
         report_unknown_differences(before, plan, safeguards, &mut checks);
     }
-    report_redeclared_tables(catalog, &plan.manifest, &mut checks);
+    report_redeclared_tables(catalog, plan, safeguards, &mut checks);
     if catalog.voters.is_empty() {
         let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
@@ -306,11 +307,18 @@ fn report_dropped_tables(catalog: &Catalog, plan: &PlanApplication, safeguards: 
 }
 
 /// Adds a warning for each table that the new version declares again after an earlier version dropped it.
-fn report_redeclared_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
+fn report_redeclared_tables(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
+    let (after, moved) = (&plan.manifest, moves::performed(catalog, plan, safeguards));
     let name = &after.application;
     let now = catalog.applications.get(name).map(|application| &application.tables);
     let remaining = after.tables.iter().map(|table| &table.name);
     let unnamed = remaining.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
+    let unnamed = unnamed.filter(|table| moved.iter().all(|one| one.to != **table));
     checks.extend(unnamed.filter_map(|table| {
         let last = catalog.last_with_table(name, table)?;
         let what = match catalog.retained_table(name, table) {

@@ -68,8 +68,11 @@ pub(super) fn check_layout(
     let is_declared = |stored: &StoredMove| {
         let converts =
             |it: &crate::manifest::TableSpec| it.converts_from(safeguards.contract.as_deref(), stored.from_shape);
+        let due: Vec<_> = running.iter().map(|it| &it.spec).collect();
+        let keeps_shape = (running.iter()).any(|it| it.spec.from == stored.spec.to && it.from_shape == stored.to_shape);
+        let is_exempt = !stored.is_converted && moves::joins_unchanged_table(catalog, &stored.spec, &due, keeps_shape);
         declared.iter().any(|one| continues(one, &stored.spec))
-            && manifest.table(&stored.spec.to).is_some_and(converts) == stored.is_converted
+            && (is_exempt || manifest.table(&stored.spec.to).is_some_and(converts) == stored.is_converted)
     };
     let changed = running
         .iter()

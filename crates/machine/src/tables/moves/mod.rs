@@ -10,6 +10,7 @@ mod backfill;
 pub(crate) mod partial;
 mod spec;
 mod untracked;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,7 @@ pub(crate) use backfill::blockers;
 pub use backfill::next_move;
 pub use spec::planned;
 pub(crate) use spec::{check_due, performed};
+pub(crate) use warnings::warnings;
 
 impl Catalog {
     /// Returns the target table of that name, if the upcoming version moves rows into it.
@@ -116,6 +118,14 @@ pub(crate) fn replace_version(catalog: &mut Catalog, name: &str, to: Version) {
     stores::switch_moves(catalog, name, &moving);
 }
 
+/// Returns whether a move adds parts to the rows of a table that keeps its shape. That table's conversions then belong to
+/// its own history, and do not apply to the parts.
+pub(crate) fn joins_unchanged_table(catalog: &Catalog, one: &TableMove, due: &[&TableMove], keeps_shape: bool) -> bool {
+    (catalog.has(Feature::Remainders) && keeps_shape)
+        && (!one.is_whole() && one.from != one.to)
+        && due.iter().any(|own| own.from == one.to && own.to == one.to)
+}
+
 fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from: Version, to: Version) {
     let Some(application) = catalog.applications.get(name) else {
         return;
@@ -153,7 +163,8 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
             to_shape,
             is_converted: after
                 .table(&spec.to)
-                .is_some_and(|it| it.converts_from(contract, from_shape)),
+                .is_some_and(|it| it.converts_from(contract, from_shape))
+                && !joins_unchanged_table(catalog, spec, &due, shape_in(from, &spec.to) == Some(to_shape)),
             is_linked: spec.forward.key.is_some() || (spec.is_whole() && others.count() > 1),
             reached: Bytes::new(),
             scanned: 0,

@@ -217,3 +217,79 @@ fn deleted_parts_stay_deleted() {
         [users, json!({"ada": {"code": 1}})]
     );
 }
+
+#[test]
+fn part_outlives_its_expired_main_part() {
+    for is_planned in [false, true] {
+        let mut shop = shop(&["users"]);
+        shop.upgrade(&split());
+        for key in ["ada", "bob", "eve"] {
+            shop.write(
+                json!([["users", key, {"name": key}], ["/until/users", key, 10_000], ["codes", key, {"code": 1}]]),
+            );
+        }
+        shop.put("/until/codes", "bob", json!(20_000));
+        shop.revert();
+        shop.put("/until/users", "eve", json!(15_000));
+        if is_planned {
+            shop.plan(&split());
+            shop.settle();
+        }
+        shop.run_timers(15_000);
+        assert_eq!(shop.rows("users"), json!({}));
+        if !is_planned {
+            shop.plan(&split());
+        }
+        shop.step(Step::Switch);
+        assert_eq!(shop.rows("codes"), json!({"ada": {"code": 1}, "bob": {"code": 1}}));
+        shop.run_timers(20_000);
+        assert_eq!(shop.rows("codes"), json!({"ada": {"code": 1}}));
+    }
+}
+
+#[test]
+fn merge_ignores_earlier_conversions_of_its_target() {
+    let tables = [table("users", 2, &[1]), table("codes", 1, &[])];
+    let migrate = Rc::new(|_, _, _| Some(json!({"name": "default"})));
+    let mut shop = Shop::new(LEVEL_MAX, &tables, migrate, Rc::new(|_, input| input));
+    shop.write(json!([["users", "ada", {"name": "Ada"}], ["codes", "ada", {"code": 1}]]));
+    let mut layout = merged();
+    layout.tables = vec![tables[0].clone()];
+    shop.upgrade(&layout);
+    assert_eq!(shop.rows("users"), json!({"ada": {"name": "Ada", "code": 1}}));
+    shop.plan_replacement(&layout);
+}
+
+/// Returns the names of the warnings that the dry run of version 3 has.
+fn warnings(shop: &Shop, mut layout: Layout) -> Vec<&'static str> {
+    layout.contract.moves.iter_mut().for_each(|one| one.since = Version(3));
+    let checks = schemas::preview(shop, &layout).checks.into_iter();
+    let warnings = checks.filter(|it| it.verdict == crate::change::Verdict::Warning);
+    warnings
+        .map(|it| it.name)
+        .filter(|name| ["moves", "tables"].contains(name))
+        .collect()
+}
+
+#[test]
+fn dry_run_warns_of_another_move_only() {
+    let mut shop = shop(&["users"]);
+    shop.upgrade(&split());
+    shop.put("codes", "ada", json!({"code": 1, "issuer": 2}));
+    shop.step(Step::Approve);
+    shop.revert();
+    let mut other = split();
+    other.contract.moves[1].to = "pins".into();
+    other.tables[1].name = "pins".into();
+    for (mut layout, expected) in [(split(), &[][..]), (other, &["moves"])] {
+        layout.finalize = true;
+        assert_eq!(warnings(&shop, layout), expected);
+    }
+}
+
+#[test]
+fn dry_run_warns_of_a_converted_part() {
+    let mut layout = merged();
+    layout.tables = vec![table("users", 2, &[1])];
+    assert_eq!(warnings(&shop(&["users", "codes"]), layout), ["moves"]);
+}
