@@ -57,6 +57,13 @@ async fn takeover_by_0_3_0_is_verified() {
     check_verified_takeover(program(), &V0_3_0.program()).await;
 }
 
+/// Returns the command that starts to follow an application. The target may first have to compile a built-in module,
+/// which a release does without the shared module cache.
+fn follow<'a>(from: &'a str, application: &'a str) -> Vec<&'a str> {
+    let start = ["migrate", "start", "--from", from, "--app", application];
+    [&start[..], &["--follow", "--timeout", "120"]].concat()
+}
+
 /// Switches under load and reverts, with state that clusters below level 3 cannot exchange.
 async fn check_verified_takeover(source_binary: &Path, target_binary: &Path) {
     let environment = environment::real::environment();
@@ -77,7 +84,7 @@ async fn check_verified_takeover(source_binary: &Path, target_binary: &Path) {
     let load = Load::start(&blue, environment.clone(), "blue");
     let from = blue.nodes()[0].http();
     for application in ["ledger", "alarm", "documents"] {
-        let started = target.json(&["migrate", "start", "--from", from, "--app", application, "--follow"]);
+        let started = target.json(&follow(from, application));
         assert_eq!(started["engine"], "journal", "{started}");
     }
     target.ok(&["migrate", "start", "--from", from, "--topics", "--follow"]);
@@ -130,7 +137,7 @@ async fn takeover_from_0_2_0_recomputes_expiry_times() {
     write("during").await;
     put("before", json!({})).await;
     let (line, from) = (CommandLine::of(&green), blue.nodes()[0].http());
-    line.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
+    line.ok(&follow(from, "documents"));
     write("late").await;
     put("during", json!({})).await;
     put("late", json!({})).await;
