@@ -59,8 +59,12 @@ mod tests {
             let names = threads.iter().map(|handle| handle.thread().name().unwrap().to_owned());
             names.collect()
         };
-        let (release, released) = mpsc::channel::<()>();
-        THREADS.spawn("running", move || released.recv().unwrap()).unwrap();
+        let (release, released) = mpsc::sync_channel::<()>(0);
+        THREADS
+            .spawn("running", move || released.iter().for_each(drop))
+            .unwrap();
+        // Until the first thread receives this, it could still join the second one.
+        release.send(()).unwrap();
         let (start, started) = mpsc::channel();
         THREADS.spawn("finished", move || started.recv().unwrap()).unwrap();
         assert_eq!(names(), ["running", "finished"]);
@@ -72,6 +76,5 @@ mod tests {
         THREADS.spawn("later", move || done.send(()).unwrap()).unwrap();
         wait.recv().unwrap();
         assert_eq!(names(), ["running", "later"]);
-        release.send(()).unwrap();
     }
 }
