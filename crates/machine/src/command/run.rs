@@ -285,6 +285,11 @@ impl Machine {
             self.record_written(&effects.writes);
         }
         let (digest, is_importing) = (&mut self.position.digest, self.is_importing);
+        if let Some(indexing) = &indexing {
+            for (table, key) in &indexing.recreated {
+                replace_row(digest, txn, *table, key, None)?;
+            }
+        }
         effects.writes.take(|table, key, row| {
             // An imported row is history. Its calls have been sent by the source, or are still pending there.
             if is_importing && table == crate::calls::model::rows::CALL_TABLE {

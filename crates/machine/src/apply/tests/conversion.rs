@@ -50,6 +50,7 @@ impl Run {
         let reserved = [
             crate::calls::model::rows::CALL_TABLE,
             crate::tables::model::timers::TIMER_TABLE,
+            crate::state::system::ORIGIN_TABLE,
         ];
         let is_digested = |table| table >= ARCHIVE_TABLE || reserved.contains(&table);
         for ((table, key), row) in self.rows.rows.iter().filter(|((table, _), _)| is_digested(*table)) {

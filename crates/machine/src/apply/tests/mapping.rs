@@ -50,6 +50,7 @@ fn map(run: &Run, mapping: &Mapping, spec: &MigrationTable, document: &str) -> R
         mapping,
         spec,
         position,
+        may_omit_fields: false,
     };
     with_context(run, |context| context.map_row(table, b"a", &image(document), &[]))
 }
@@ -272,6 +273,7 @@ fn programs_receive_looked_up_documents() {
             mapping,
             spec,
             position,
+            may_omit_fields: false,
         },
         image("1"),
     );

@@ -9,6 +9,8 @@ pub(crate) mod tracker;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use crate::command::context::expiry_time;
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
@@ -72,6 +74,33 @@ fn load_remainders(
         remainders.extend(record.map(|record| (store.id, record.document)));
     }
     Ok(remainders)
+}
+
+/// Returns the keys and records of a change. A reverse migration merges a change with its own row, so it receives the
+/// previous row, and the deletion of a recreated row.
+fn records_of(
+    index: Index,
+    change: &TrackedChange,
+    needs_before: bool,
+) -> impl Iterator<Item = (&Bytes, JournalRecord)> {
+    let mut record = JournalRecord {
+        index,
+        table: change.table,
+        before: None,
+        after: change.after.clone(),
+        is_last: false,
+        remainders: (RowRemainders::new(), change.remainders.1.clone()),
+    };
+    let mut deletion = (needs_before && change.is_recreated).then(|| JournalRecord {
+        after: None,
+        remainders: Default::default(),
+        ..record.clone()
+    });
+    if needs_before {
+        let first = deletion.as_mut().unwrap_or(&mut record);
+        (first.before, first.remainders.0) = (change.before.clone(), change.remainders.0.clone());
+    }
+    deletion.into_iter().chain([record]).map(|record| (&change.key, record))
 }
 
 /// Starts to record changes for `predecessor`, which has just handed over, so that the takeover can be reverted.
@@ -140,31 +169,19 @@ impl Machine {
         }
         for (application, changes) in by_application {
             let readers = self.catalog.journals.get(&application).map(|journal| &journal.readers);
-            let Some(readers) = readers.filter(|readers| !readers.is_empty()) else {
+            if readers.is_none_or(BTreeMap::is_empty) {
                 continue;
-            };
-            let needs_before = readers.values().any(|reader| reader.at_switch.is_some());
+            }
+            let needs_before = self.catalog.records_for_revert(&application);
             let stream = journal_of(&application);
-            for (position, change) in changes.iter().enumerate() {
-                let mut remainders = change.remainders.clone();
-                if !needs_before {
-                    remainders.0.clear();
-                }
-                let record = JournalRecord {
-                    index,
-                    table: change.table,
-                    before: change.before.clone().filter(|_| needs_before),
-                    after: change.after.clone(),
-                    is_last: position + 1 == changes.len(),
-                    remainders,
-                };
+            let records = changes
+                .iter()
+                .flat_map(|change| records_of(index, change, needs_before));
+            let mut records = records.peekable();
+            while let Some((key, mut record)) = records.next() {
+                record.is_last = records.peek().is_none();
                 self.trail.clear();
-                self.emit(
-                    &stream,
-                    (Some(&change.key), &record.to_bytes()),
-                    EVENT_VERSION_FIRST,
-                    txn,
-                );
+                self.emit(&stream, (Some(key), &record.to_bytes()), EVENT_VERSION_FIRST, txn);
                 self.position.digest.chain(&self.trail);
             }
         }
@@ -175,6 +192,9 @@ impl Machine {
         let applications: Vec<String> = self.catalog.journals.keys().cloned().collect();
         for application in &applications {
             self.remove_obsolete_readers(application);
+            if !self.catalog.may_cut_over(application) {
+                self.close_foreign_stores(application, state)?;
+            }
         }
         self.track_tables(index, state)?;
         for application in &applications {
@@ -204,13 +224,8 @@ impl Machine {
         if self.starts.get(&stream).copied().unwrap_or_default() < end {
             self.stream_starts_mut().insert(stream, end);
         }
-        let mut migrations = self.catalog.migrations();
-        let is_target = migrations.any(|(id, _, migration)| {
-            migration.plan.application == application && self.catalog.replications.contains_key(&id)
-        });
-        drop(migrations);
         // A cluster that has handed over retains its digests, so that a revert does not have to wait for a backfill.
-        if !exists || (!is_target && self.catalog.serves()) {
+        if !exists || !self.catalog.may_cut_over(application) {
             self.catalog_mut().journals.remove(application);
         }
     }
@@ -238,6 +253,20 @@ impl Machine {
 }
 
 impl Catalog {
+    /// Returns whether this cluster may yet take over an application's verified rows, or revert such a takeover.
+    fn may_cut_over(&self, application: &str) -> bool {
+        let is_target = self
+            .migrations()
+            .any(|(id, _, migration)| migration.plan.application == application && self.replications.contains_key(&id));
+        is_target || !self.serves() || self.records_for_revert(application)
+    }
+
+    /// Returns whether an application's journal has a reader that has handed over to this cluster.
+    pub(crate) fn records_for_revert(&self, application: &str) -> bool {
+        let journal = self.journals.get(application);
+        journal.is_some_and(|journal| journal.readers.values().any(|reader| reader.at_switch.is_some()))
+    }
+
     /// Returns false if a reader has taken over since it was added, or if it was added for a revert that is no longer
     /// possible.
     fn needs_journal(&self, cluster: ClusterId, reader: &JournalReader) -> bool {

@@ -1,6 +1,6 @@
 //! A wrapper around an entry's transaction that notices every write to a tracked row or to its expiry time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use super::{image_of, load_remainders};
 use crate::migration::model::journal::{RowImage, RowRemainders, TrackedChange, TrackedTables};
 use crate::tables::model::remainders::rows::RECORD;
 use crate::tables::model::timers::{TIMER_TABLE, expiring_row};
-use crate::{Catalog, EventView, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
+use crate::{Catalog, EventView, Feature, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
 
 /// A row, if it exists, with its remainders.
 type RowState = (Option<RowImage>, RowRemainders);
@@ -21,6 +21,7 @@ pub(crate) struct Tracker<'a> {
     /// The catalog at the start of the entry.
     catalog: &'a Catalog,
     originals: BTreeMap<(TableId, Bytes), RowState>,
+    deleted: BTreeSet<(TableId, Bytes)>,
     /// The first failure to read an original. `put` and `delete` cannot return it.
     error: Option<StateError>,
 }
@@ -32,6 +33,7 @@ impl<'a> Tracker<'a> {
             tables,
             catalog,
             originals: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             error: None,
         }
     }
@@ -45,13 +47,15 @@ impl<'a> Tracker<'a> {
         let mut changes = Vec::with_capacity(self.originals.len());
         for ((table, key), (before, remainders_before)) in std::mem::take(&mut self.originals) {
             let (after, remainders_after) = self.load(catalog, table, &key)?;
-            if before != after {
+            let is_recreated = before.is_some() && after.is_some() && self.deleted.contains(&(table, key.clone()));
+            if before != after || is_recreated {
                 changes.push(TrackedChange {
                     table,
                     key,
                     before,
                     after,
                     remainders: (remainders_before, remainders_after),
+                    is_recreated,
                 });
             }
         }
@@ -66,6 +70,12 @@ impl<'a> Tracker<'a> {
         let image = image_of(&*self.txn, expiring, table, key, row)?;
         let remainders = load_remainders(&*self.txn, catalog.stores(application), table, key)?;
         Ok((Some(image), remainders))
+    }
+
+    fn record_deletion(&mut self, table: TableId, key: &[u8]) {
+        if self.tables.contains_key(&table) && self.catalog.has(Feature::Remainders) {
+            self.deleted.insert((table, Bytes::copy_from_slice(key)));
+        }
     }
 
     fn before_write(&mut self, table: TableId, key: &[u8]) {
@@ -126,6 +136,7 @@ impl StateTxn for Tracker<'_> {
 
     fn delete(&mut self, table: TableId, key: &[u8]) {
         self.before_write(table, key);
+        self.record_deletion(table, key);
         self.txn.delete(table, key);
     }
 
@@ -136,6 +147,9 @@ impl StateTxn for Tracker<'_> {
         row: Option<(Row, RowHash)>,
     ) -> Result<Option<RowHash>, StateError> {
         self.before_write(table, key);
+        if row.is_none() {
+            self.record_deletion(table, key);
+        }
         self.txn.replace(table, key, row)
     }
 

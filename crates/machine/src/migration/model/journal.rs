@@ -168,7 +168,7 @@ record!(TableDigest {
 /// The encoded remainders of one row, by store.
 pub(crate) type RowRemainders = BTreeMap<TableId, Bytes>;
 
-/// A change that an entry made to a row or to its expiry time. `before` and `after` always differ.
+/// A change that an entry made to a row or to its expiry time. `before` and `after` differ, unless the row is recreated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TrackedChange {
     pub(crate) table: TableId,
@@ -177,6 +177,8 @@ pub(crate) struct TrackedChange {
     pub(crate) after: Option<RowImage>,
     /// The remainders of `before` and `after`.
     pub(crate) remainders: (RowRemainders, RowRemainders),
+    /// Whether the entry has deleted the row and created it again. Always false below level 4.
+    pub(crate) is_recreated: bool,
 }
 
 /// The value of a journal event. The event's key is the row's key.
@@ -298,7 +300,8 @@ pub struct SourcePage {
     /// The source's active version of the application.
     pub version: Version,
     pub status: PageStatus,
-    /// The changes to the requested tables, in log order. An entry has at most one change for each row.
+    /// The changes to the requested tables, in log order. An entry has at most one change for each row, except that a
+    /// deletion can precede the row's creation.
     pub changes: Vec<SourceChange>,
     /// The entry whose changes continue in the next page, if any.
     pub partial_entry: Option<Index>,

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::journal::RowImage;
 use crate::log::codec::Codec;
-use crate::{Direction, Manifest, MigrationTable, MoveProgram, PlanMigration, Shape, TableMove, record};
+use crate::{Direction, Manifest, MigrationTable, MoveProgram, PlanMigration, Row, Shape, TableMove, record};
 
 /// The mapping of a migration. It supplements the programs in [`crate::MigrationTable`].
 ///
@@ -106,6 +106,7 @@ pub(crate) struct MappedMove<'m> {
     pub(crate) source: &'m str,
     pub(crate) target: &'m str,
     pub(crate) direction: &'m Direction,
+    pub(crate) opposite: &'m Direction,
 }
 
 impl Mapping {
@@ -131,15 +132,16 @@ impl Mapping {
 
     pub(crate) fn directed_moves(&self) -> impl Iterator<Item = MappedMove<'_>> {
         self.moves.iter().map(|one| {
-            let (source, target, direction) = if self.moves_backward {
-                (&one.to, &one.from, &one.back)
+            let (source, target, direction, opposite) = if self.moves_backward {
+                (&one.to, &one.from, &one.back, &one.forward)
             } else {
-                (&one.from, &one.to, &one.forward)
+                (&one.from, &one.to, &one.forward, &one.back)
             };
             MappedMove {
                 source,
                 target,
                 direction,
+                opposite,
             }
         })
     }
@@ -201,6 +203,13 @@ impl Mapping {
         is_copied && steps.iter().all(|step| step.is_empty())
     }
 
+    /// Returns whether a source table's documents pass only through shape conversions and moves.
+    #[must_use]
+    pub fn changes_only_layout(&self, spec: &MigrationTable, position: usize) -> bool {
+        let programs = [&spec.program, &spec.command, &self.rules(position).map];
+        !spec.to.is_empty() && programs.iter().all(|program| program.is_empty())
+    }
+
     /// Returns whether the migration runs a jq program, which requires the [`crate::TRANSFORM`] application.
     #[must_use]
     pub fn needs_transform(&self, plan: &PlanMigration) -> bool {
@@ -236,6 +245,8 @@ pub(crate) struct MappedTable<'m> {
     pub(crate) spec: &'m MigrationTable,
     /// The table's position in the plan.
     pub(crate) position: usize,
+    /// Whether the source retains the fields that no move copies, because it has taken over from this cluster.
+    pub(crate) may_omit_fields: bool,
 }
 
 /// A target row, or a part of one, that is derived from a source row.
@@ -249,6 +260,8 @@ pub(crate) struct MappedRow {
     pub(crate) patch: Option<Patch>,
     /// Whether a program, a move or a shape conversion produced the row.
     pub(crate) is_transformed: bool,
+    /// The source row, if the document is its conversion to another shape.
+    pub(crate) original: Option<Row>,
 }
 
 /// The way in which one source row contributes to a target row.

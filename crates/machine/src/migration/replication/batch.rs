@@ -35,6 +35,8 @@ pub(super) enum UpdateCause {
     Changed {
         before: Option<SourceRow>,
         after: Option<SourceRow>,
+        /// Whether the source deleted the row before it wrote `after`.
+        is_recreated: bool,
     },
     /// A scan found the row, or found that the source no longer has it.
     Scanned {
@@ -161,6 +163,7 @@ impl Batch<'_> {
             self.replace_outputs(updates)?;
         } else {
             self.map_sources(updates)?;
+            self.combine_expiry_times()?;
         }
         self.write_rows(updates)
     }

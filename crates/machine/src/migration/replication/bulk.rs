@@ -135,6 +135,9 @@ fn write_rows(
     let (mut hashes, mut converted) = (Vec::with_capacity(rows.len()), 0);
     for (key, row) in rows {
         let stored = context.put_image(table, key, &row.image)?;
+        if stored.shape != row.image.shape {
+            context.retain_original(table, key, row.image.shape, Some(&row.image.document))?;
+        }
         hashes.push(stored.hash(key));
         converted += u64::from(stored.shape != row.image.shape);
     }

@@ -14,7 +14,7 @@ use crate::migration::model::journal::{JournalPosition, PageRequest, PageStatus,
 use crate::migration::model::replication::{Replication, has_passed};
 use crate::state::machine::{Machine, World};
 use crate::state::system::{ORIGIN_TABLE, decode};
-use crate::{ChangeId, Decision, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
+use crate::{ChangeId, Decision, Feature, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
 
 impl Machine {
     /// Applies the source's response to `request`, up to the first row that needs an operator, or rejects the entry.
@@ -47,6 +47,8 @@ impl Machine {
             budget: limits::MIGRATION_WORK_ROWS_MAX,
             batches: 0,
             needs_rescan: false,
+            retains_values: running.retains_values(),
+            combines_expiry: catalog.has(Feature::Remainders),
         };
         self.trail.clear();
         let applied = self.advance(&mut pass, running, request, page, world);
@@ -93,6 +95,7 @@ impl Machine {
             return Ok(());
         }
         running.note_tables(page, &mut pass.state);
+        self.open_missing_stores(pass, running, page);
         self.apply_changes(pass, page, world)?;
         pass.state.cursor = Some(page.next);
         if !page.is_current {
@@ -178,18 +181,22 @@ impl Machine {
         let mut net = BTreeMap::new();
         for change in changes {
             let row = net.entry((change.table as usize, &change.key));
-            row.or_insert((&change.before, &change.after)).1 = &change.after;
+            let (_, after, was_deleted) = row.or_insert((&change.before, &change.after, false));
+            (*after, *was_deleted) = (&change.after, *was_deleted || change.after.is_none());
         }
         // A scan reads the current state of the rows that it has not reached yet.
         net.retain(|(position, key), _| has_passed(pass.state.sources[*position].scan.as_ref(), key));
-        let updates = net.into_iter().map(|((position, key), (before, after))| Update {
-            position,
-            key: key.clone(),
-            cause: UpdateCause::Changed {
-                before: before.clone(),
-                after: after.clone(),
-            },
-        });
+        let updates = net
+            .into_iter()
+            .map(|((position, key), (before, after, was_deleted))| Update {
+                position,
+                key: key.clone(),
+                cause: UpdateCause::Changed {
+                    before: before.clone(),
+                    after: after.clone(),
+                    is_recreated: was_deleted && after.is_some() && pass.retains_values,
+                },
+            });
         let (commands, writes): (Vec<_>, Vec<_>) = updates.partition(|update| pass.has_command(update.position));
         self.apply_batch(pass, &writes, world)?;
         self.apply_each(pass, &commands, world)

@@ -27,6 +27,10 @@ pub(super) struct Pass<'p> {
     pub(super) batches: usize,
     /// Whether all tables must be scanned again after this page.
     pub(super) needs_rescan: bool,
+    /// See [`super::request::Running::retains_values`].
+    pub(super) retains_values: bool,
+    /// Whether a merged row gets the latest expiry time of its parts, instead of that of the last one written.
+    pub(super) combines_expiry: bool,
 }
 
 impl Pass<'_> {
@@ -45,6 +49,7 @@ impl Pass<'_> {
             mapping: &self.state.mapping,
             spec: &self.plan.tables[position],
             position,
+            may_omit_fields: self.retains_values && self.is_reverse() && self.state.mapping.moves_backward,
         }
     }
 

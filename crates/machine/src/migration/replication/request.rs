@@ -17,7 +17,7 @@ const NO_REVERT: &str = "no revert is possible; to go back, stop this migration 
 /// A verified migration that is in progress.
 #[derive(Clone, Copy)]
 pub(super) struct Running<'c> {
-    catalog: &'c Catalog,
+    pub(super) catalog: &'c Catalog,
     pub(super) migration: &'c Migration,
     pub(super) state: &'c Replication,
     pub(super) origin: &'c Origin,
@@ -100,6 +100,7 @@ impl Catalog {
             || is_auditing
             || (state.consistent_at.is_none() && has_digests)
             || noted != *state
+            || !running.missing_stores(page).is_empty()
     }
 }
 

@@ -6,10 +6,13 @@
 //!
 //! Filtered and skipped rows are recorded, because they are known to have no local rows.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::batch::{Batch, Fault, Update, UpdateCause};
 use super::ledger::{Output, SourceRecord, Status};
+use super::merge::Bases;
 use super::sources::Claim;
 use super::targets::has_expired;
 use crate::migration::model::journal::SourceRow;
@@ -22,7 +25,8 @@ impl Batch<'_> {
         let mut claims = Vec::with_capacity(updates.len());
         // Whether each claim needs a key that no other row has.
         let mut are_new = Vec::with_capacity(updates.len());
-        for Update { position, key, cause } in updates {
+        let (mut bases, mut recreated) = (Bases::new(), BTreeSet::new());
+        for update @ Update { position, key, cause } in updates {
             let pass = self.pass;
             let changes_keys = pass.state.mapping.changes_keys(&pass.plan.tables[*position], *position);
             let is_covered = pass.covers(*position, key);
@@ -30,7 +34,7 @@ impl Batch<'_> {
             let status = self.record(&pass.source_id(*position, key))?.source.take();
             let status = status.map(|source| source.status);
             let (old_outputs, after) = match cause {
-                UpdateCause::Changed { before, after } => {
+                UpdateCause::Changed { before, after, .. } => {
                     self.counters(*position).0.consumed.replace(hash(before), hash(after));
                     let was_left_out = self.uncount(*position, status, before.is_some());
                     let old_outputs = match before {
@@ -54,21 +58,31 @@ impl Batch<'_> {
                 && !(is_covered && self.map_row(*position, key, &after.image, &[], &mut claims)?)
             {
                 self.leave_out(*position, key, false)?;
+            } else {
+                let added = self.add_bases(update, (&old_outputs, &claims[first_claim..]), &mut bases);
+                added.map_err(|misuse| Fault::of(*position, key, misuse))?;
             }
             let is_new = |claim: &Claim| changes_keys && !old_outputs.iter().any(|old| claim.output.replaces(old));
             are_new.extend(claims[first_claim..].iter().map(is_new));
+            let is_recreated = matches!(cause, UpdateCause::Changed { is_recreated: true, .. });
             for old in old_outputs {
-                if !claims[first_claim..].iter().any(|new| new.output.replaces(&old)) {
+                let is_replaced = !is_recreated && claims[first_claim..].iter().any(|new| new.output.replaces(&old));
+                if !is_replaced && !self.outlives_source(*position, cause, &old)? {
                     self.release(*position, key, &old)?;
+                    recreated.extend(is_recreated.then_some(old.row));
                 }
             }
         }
+        self.delete_emptied_rows(&|id| recreated.contains(id));
         for (claim, is_new) in claims.into_iter().zip(are_new) {
             if is_new {
                 self.require_vacant(&claim)?;
             }
             self.claim(claim)?;
         }
+        self.combine_expiry_times()?;
+        self.merge(bases)?;
+        self.delete_emptied_rows(&|_| true);
         Ok(())
     }
 

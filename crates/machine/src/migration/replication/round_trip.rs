@@ -48,6 +48,7 @@ impl Inverse {
             mapping: &self.mapping,
             spec: &self.tables[position],
             position,
+            may_omit_fields: false,
         })
     }
 }

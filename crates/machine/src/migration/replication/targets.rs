@@ -13,16 +13,25 @@ use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::PatchedRow;
 use crate::migration::model::replication::{TargetState, has_passed};
 use crate::migration::rows::violation;
-use crate::{Misuse, RowViolation, StateError, TimeMs};
+use crate::tables::model::remainders::patch::Item;
+use crate::{Misuse, Row, RowViolation, StateError, TimeMs};
 
 /// A local row that a batch affects.
 pub(super) struct LocalRow {
     /// The row before the batch.
-    stored: Option<RowImage>,
+    pub(super) stored: Option<RowImage>,
     /// The hash in the row's record before the batch, or `None` if it had no record.
     recorded: Option<Option<u128>>,
     /// The row after the batch.
-    row: PatchedRow,
+    pub(super) row: PatchedRow,
+    /// The source row, if `row` is its conversion to another shape.
+    pub(super) original: Option<Row>,
+    /// The expiry times of the parts that the batch has written, if the row gets the latest of them.
+    pub(super) part_times: Vec<Option<TimeMs>>,
+    /// The local values that the batch overwrites.
+    pub(super) displaced: Vec<Item>,
+    /// Whether the batch has deleted the row, which ends its remainders even if the row is claimed again.
+    pub(super) is_recreated: bool,
     /// Whether a source row in the batch maps to it.
     is_claimed: bool,
     /// Whether it becomes a target-only row, unless it is claimed.
@@ -43,12 +52,17 @@ impl Batch<'_> {
         Ok(self.rows.entry(id.clone()).or_insert(local))
     }
 
+    /// Returns a local row as it was before the batch.
+    pub(super) fn stored_image(&self, id: &RowId) -> Result<Option<RowImage>, StateError> {
+        match self.pass.target(id.0).and_then(|target| target.table) {
+            Some(table) => load_image(self.state, &self.pass.plan.application, table, &id.1),
+            None => Ok(None),
+        }
+    }
+
     fn load_row(&mut self, id: &RowId, source: (usize, Bytes)) -> Result<LocalRow, StateError> {
         let pass = self.pass;
-        let stored = match pass.target(id.0).and_then(|target| target.table) {
-            Some(table) => load_image(self.state, &pass.plan.application, table, &id.1)?,
-            None => None,
-        };
+        let stored = self.stored_image(id)?;
         let record = if pass.has_records() {
             self.record(id)?.target.as_ref()
         } else {
@@ -62,6 +76,10 @@ impl Batch<'_> {
             stored,
             recorded: record.map(|record| record.hash),
             row,
+            original: None,
+            part_times: Vec::new(),
+            displaced: Vec::new(),
+            is_recreated: false,
             is_claimed: false,
             is_abandoned: false,
             source,
@@ -135,8 +153,12 @@ impl Batch<'_> {
     /// Makes a source row the owner of its output.
     pub(super) fn claim(&mut self, claim: Claim) -> Result<(), Fault> {
         let (position, key, id) = (claim.position, &claim.key, &claim.output.row);
+        let (retains_values, shares_expiry) = (self.pass.retains_values, self.shares_expiry(&claim));
         let local = self.local_row(id, position, key)?;
         local.is_claimed = true;
+        (local.part_times).extend(shares_expiry.then_some(claim.mapped.image.expires_at));
+        local.original.clone_from(&claim.mapped.original);
+        local.is_recreated |= retains_values && local.row.image.is_none() && local.stored.is_some();
         let mut before = std::mem::take(&mut local.row);
         if !self.pass.is_reverse() && self.add_owner(&claim)? {
             before = PatchedRow::default();
@@ -307,19 +329,43 @@ impl Batch<'_> {
 
     /// Writes or deletes a row, unless that would change nothing. Returns the hash of the resulting row.
     fn store(&mut self, id: &RowId, local: &LocalRow) -> Result<Option<u128>, Fault> {
-        let (pass, (position, key)) = (self.pass, &local.source);
-        if local.row.image == local.stored {
-            return Ok(local.stored.as_ref().map(|stored| stored.hash(&id.1)));
-        }
-        let table = pass.origin.table_of(id.0);
-        let written = self.context.write_image(table, &id.1, local.row.image.as_ref());
+        let (position, key) = &local.source;
+        let is_changed = local.row.image != local.stored || local.is_recreated;
+        let written = self.store_with_remainders(id, local, is_changed);
         let written = written.map_err(|misuse| Fault::of(*position, key, misuse))?;
-        let progress = &mut self.counters(*position).1;
-        match written {
-            Some(_) => progress.written += 1,
-            None => progress.deleted += 1,
+        if is_changed {
+            let progress = &mut self.counters(*position).1;
+            match written {
+                Some(_) => progress.written += 1,
+                None => progress.deleted += 1,
+            }
         }
         Ok(written.map(|written| written.hash(&id.1)))
+    }
+
+    fn store_with_remainders(
+        &mut self,
+        id: &RowId,
+        local: &LocalRow,
+        is_changed: bool,
+    ) -> Result<Option<RowImage>, Misuse> {
+        let (table, key) = (self.pass.origin.table_of(id.0), &id.1[..]);
+        let mut written = local.stored.clone();
+        if is_changed {
+            if local.is_recreated {
+                self.context.write_image(table, key, None)?;
+            } else if let Some(original) = &local.original {
+                self.context.retain_original(table, key, original.shape, None)?;
+            }
+            written = self.context.write_image(table, key, local.row.image.as_ref())?;
+        }
+        if let Some(Row { shape, document }) = &local.original {
+            self.context.retain_original(table, key, *shape, Some(document))?;
+        }
+        if !local.displaced.is_empty() {
+            self.context.displace_own(table, key, &local.displaced)?;
+        }
+        Ok(written)
     }
 
     /// Updates the indexes. A new duplicate in a unique index fails the batch if the copy is consistent. Otherwise, the

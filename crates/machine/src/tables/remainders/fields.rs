@@ -84,7 +84,7 @@ fn mark(catalog: &mut Catalog, name: &str, table: Side<'_>, version: Version, de
     stores::remove(catalog, name, &|store| match &store.contents {
         Contents::Fields {
             rows_of, shape, schema, ..
-        } => (*rows_of, *shape) == (table.id, table.shape) && covers(declared, schema),
+        } => (*rows_of, *shape) == (table.id, table.shape) && covers(declared, schema) && !store.is_foreign,
         Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
     });
     let contents = Contents::Fields {
@@ -157,7 +157,8 @@ fn mark_moved(catalog: &mut Catalog, upgrade: &Upgrade, one: &StoredMove) {
 /// Removes the previous version's markers from the target of finalized moves, and returns the last one's schema.
 fn unmark_moved(catalog: &mut Catalog, upgrade: &Upgrade, table: TableId) -> Option<RowSchema> {
     let name = &upgrade.application;
-    let is_old = |it: &Store| it.is_marker() && it.rows_of() == Some(table) && Some(it.version) == upgrade.from;
+    let is_own = |it: &Store| it.is_marker() && !it.is_foreign && it.rows_of() == Some(table);
+    let is_old = |it: &Store| is_own(it) && Some(it.version) == upgrade.from;
     let last = catalog.stores(name).iter().rfind(|it| is_old(it))?.contents.clone();
     stores::remove(catalog, name, &is_old);
     let Contents::Fields { schema, .. } = last else {
@@ -213,7 +214,8 @@ pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
         if upgrade.tables_before.get(&table.spec.name) != Some(&table.id) {
             table.old = unmark_moved(catalog, upgrade, table.id);
         }
-        let is_of_table = |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker();
+        let is_of_table =
+            |store: &Store| store.rows_of() == Some(table.id) && !store.is_closed_marker() && !store.is_foreign;
         let is_covered = |schema: &RowSchema| table.old.iter().chain(&table.new).any(|it| covers(it, schema));
         stores::remove(catalog, name, &|store| match &store.contents {
             Contents::Fields { shape, schema, .. } => {

@@ -4,6 +4,7 @@
 //! progress, and lists their contents.
 
 pub(crate) mod fields;
+pub(crate) mod foreign;
 mod group_transfer;
 mod listing;
 mod removal;

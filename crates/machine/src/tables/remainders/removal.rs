@@ -34,7 +34,8 @@ impl Machine {
         let (mut empty, mut discarded, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for store in catalog.stores(name) {
             let is_open_marker = store.is_marker() && !store.is_closed_marker();
-            if is_open_marker || is_converting(&catalog, name, store, |it| it.done.is_some() && it.failed == 0) {
+            let is_complete = |it: &Conversion| it.done.is_some() && it.failed == 0;
+            if store.is_foreign || is_open_marker || is_converting(&catalog, name, store, is_complete) {
                 needed.push(store);
             } else if Totals::load(state, store.id)?.records == 0 {
                 empty.push(store);
@@ -82,7 +83,7 @@ impl Machine {
                         purge.reverted && store.rows_of().is_none_or(|id| !catalog.keeps_rows(name, id))
                     }
                     Some(Purpose::Displaced) => purge.displaced,
-                    None if store.is_marker() => purge.reverted,
+                    None if store.is_marker() => purge.reverted && !store.is_foreign,
                     Some(Purpose::Active | Purpose::Previous) | None => false,
                 }
         };

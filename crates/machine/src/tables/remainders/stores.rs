@@ -16,6 +16,7 @@ pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Versi
         table: table.to_owned(),
         version,
         contents,
+        is_foreign: false,
     };
     catalog.table_next.0 += 1;
     catalog
@@ -125,7 +126,7 @@ pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
 pub(crate) fn close_shapes(catalog: &mut Catalog, upgrade: &Upgrade) {
     fields::close(catalog, upgrade);
     for table in reshaped(catalog, upgrade) {
-        for store in stores_mut(catalog, &upgrade.application) {
+        for store in stores_mut(catalog, &upgrade.application).filter(|store| !store.is_foreign) {
             if let Contents::Shape {
                 rows_of,
                 shape,
@@ -267,7 +268,7 @@ impl Catalog {
                 };
                 Some(if reads(application.history.last().map(|(_, version)| *version)) {
                     Purpose::Active
-                } else if reads(application.reversible.and_then(|id| self.upgrade(id)?.from)) {
+                } else if store.is_foreign || reads(application.reversible.and_then(|id| self.upgrade(id)?.from)) {
                     Purpose::Previous
                 } else {
                     Purpose::Reverted

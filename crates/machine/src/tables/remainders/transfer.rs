@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::foreign::Declaration;
 use super::group_transfer::SentGroups;
 use super::{Contents, Purpose, Store, stores};
 use crate::command::context::Tables;
@@ -56,6 +57,10 @@ enum Sent {
     Moved {
         sent: SentGroups,
     },
+    /// The table's schema in the source's active version.
+    Schema {
+        declared: Declaration,
+    },
 }
 variants!(Sent {
     1 Table { active, is_converting },
@@ -63,6 +68,7 @@ variants!(Sent {
     3 Displaced { key, displaced },
     4 Fields { active, version, schema, superseded },
     5 Moved { sent },
+    6 Schema { declared },
 });
 
 /// Returns the application, table and value of a row of client state.
@@ -88,7 +94,7 @@ impl Catalog {
             let moved_from = self.sent_sources(name, store).into_iter().min();
             (active_table(self, name, table).is_some_and(|(id, _)| store.rows_of() == Some(id))
                 || moved_from.is_some_and(|(first, _)| first == table))
-                && (store.is_marker()
+                && ((store.is_marker() && !store.is_foreign)
                     || matches!(
                         self.purpose_of(name, store),
                         Some(Purpose::Reverted | Purpose::Displaced)
@@ -153,6 +159,13 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
             if first.as_slice() > after && !add(first.clone(), Sent::Table { active, is_converting }.to_bytes()) {
                 return Ok(true);
             }
+            let second = [&first[..], &[0]].concat();
+            if let Some(sent) = sent_schema(catalog, name, table, active)
+                && second.as_slice() > after
+                && !add(second, sent.to_bytes())
+            {
+                return Ok(true);
+            }
             // A concurrent conversion can displace values, so the displaced ones are read last.
             let prefix = |it: &Store| [&first[..], &[it.is_displaced().into()], &it.id.0.to_be_bytes()].concat();
             let mut stores: Vec<_> = catalog.sent_stores(name, table).map(|it| (prefix(it), it)).collect();
@@ -182,6 +195,13 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
         }
     }
     Ok(false)
+}
+
+fn sent_schema(catalog: &Catalog, name: &str, table: &str, shape: Shape) -> Option<Sent> {
+    let version = catalog.active_version(name)?.manifest.version;
+    let schema = catalog.row_schema(name, version, table)?.clone();
+    let declared = Declaration { version, shape, schema };
+    Some(Sent::Schema { declared })
 }
 
 fn sent_marker(store: &Store, active: Shape) -> Option<Sent> {
@@ -291,6 +311,9 @@ impl Machine {
         let Some((name, table, sent)) = parse(row) else {
             return Ok(());
         };
+        if let Sent::Schema { declared } = &sent {
+            self.protect_fields_of(takeover.plan.cluster, name, table, declared);
+        }
         let is_adopted = self
             .catalog
             .shape_for_remainders(takeover.plan.cluster, name, table)
@@ -311,17 +334,12 @@ impl Machine {
                 remainder,
             } if active == own && world.txn.get(rows_of, &key)?.is_some() => {
                 self.mark_converted(name, table, own);
-                let successor = None;
-                let store = self.open_store(
-                    name,
-                    table,
-                    version,
-                    Contents::Shape {
-                        rows_of,
-                        shape,
-                        successor,
-                    },
-                );
+                let contents = Contents::Shape {
+                    rows_of,
+                    shape,
+                    successor: None,
+                };
+                let store = self.open_store(name, table, version, contents);
                 self.store_record(name, &store, &Remainder::key(&key), &remainder, world)
             }
             Sent::Displaced { key, displaced } if world.txn.get(rows_of, &key)?.is_some() => {
@@ -345,7 +363,11 @@ impl Machine {
                 Ok(())
             }
             Sent::Moved { sent } => self.adopt_groups(takeover.plan.cluster, name, sent, world),
-            Sent::Table { .. } | Sent::Fields { .. } | Sent::Reverted { .. } | Sent::Displaced { .. } => Ok(()),
+            Sent::Table { .. }
+            | Sent::Schema { .. }
+            | Sent::Fields { .. }
+            | Sent::Reverted { .. }
+            | Sent::Displaced { .. } => Ok(()),
         }
     }
 

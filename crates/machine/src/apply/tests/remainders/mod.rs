@@ -1,6 +1,8 @@
 //! Tests that reverts lose nothing, with an application whose conversions each test defines.
 
 mod checks;
+mod clusters;
+mod cutover;
 mod layouts;
 mod moved_schemas;
 mod moves;
@@ -20,7 +22,7 @@ use crate::remainders::{Page, PurgeRemainders, Purpose};
 
 /// Converts a document on behalf of a version, from one shape to another. `None` is a trap.
 type Migrate = Rc<dyn Fn(u32, (u16, u16), Value) -> Option<Value>>;
-/// Runs the named program of a move.
+/// Runs the named query or jq program of a move.
 type Program = Rc<dyn Fn(&str, Value) -> Value>;
 
 /// An application whose command is a list of writes, each `[table, key, document]`. A null document deletes the row.
@@ -42,6 +44,12 @@ impl Applications for Scripted {
         call: Call<'_>,
         context: &mut dyn Context,
     ) -> Result<CallOutcome, CallError> {
+        if let (TRANSFORM, Call::Query { payload, .. }) = (manifest.application.as_str(), &call) {
+            let length = u32::from_le_bytes(payload[..4].try_into().unwrap()) as usize;
+            let (program, input) = std::str::from_utf8(&payload[4..]).unwrap().split_at(length);
+            let output = (self.program)(program, parse(input.as_bytes()));
+            return Ok(CallOutcome::Done(output.to_string().into()));
+        }
         assert!(self.available.contains(&manifest.version), "the version is retired");
         let output = match call {
             Call::Apply { .. } if self.broken == Some(manifest.version) => None,
@@ -107,6 +115,7 @@ struct Layout {
     contract: Contract,
     replace: bool,
     finalize: bool,
+    skip_scan: bool,
 }
 
 impl Layout {
@@ -236,6 +245,7 @@ impl Shop {
                 contract: Some(Box::new(contract)),
                 revert_on_trap: self.version > 1 && !layout.replace && !finalize,
                 replace: layout.replace,
+                skip_scan: layout.skip_scan,
                 ..Safeguards::default()
             },
         }))

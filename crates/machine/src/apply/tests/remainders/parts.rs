@@ -5,6 +5,7 @@
 
 use proptest::prelude::*;
 
+use super::clusters::Clusters;
 use super::moves::pick;
 use super::*;
 
@@ -183,12 +184,7 @@ fn check(plan: Plan, operations: &[Operation]) -> Result<(), TestCaseError> {
             }
             Operation::Work | Operation::Abort => drop(shop.work()),
         }
-        for table in plan.tables(is_new) {
-            let part = PARTS.iter().position(|name| *name == table.name);
-            let rows = (0..KEYS).map(|key| plan.row(key, &entities[key], part));
-            let rows = rows.filter_map(|(_, key, row)| (!row.is_null()).then_some((key, row)));
-            prop_assert_eq!(shop.rows(&table.name), rows.collect::<Value>());
-        }
+        agrees(&shop, plan, is_new, &entities)?;
     }
     prop_assert_eq!(shop.run.machine.digest().rows, shop.run.summed());
     // Deleting every row leaves nothing behind.
@@ -202,6 +198,36 @@ fn check(plan: Plan, operations: &[Operation]) -> Result<(), TestCaseError> {
             shop.run.rows.rows.keys().all(|(table, _)| *table != store.id),
             "{store:?}"
         );
+    }
+    Ok(())
+}
+
+fn agrees(shop: &Shop, plan: Plan, is_new: bool, entities: &[Entity]) -> Result<(), TestCaseError> {
+    for table in plan.tables(is_new) {
+        let part = PARTS.iter().position(|name| *name == table.name);
+        let rows = (0..KEYS).map(|key| plan.row(key, &entities[key], part));
+        let rows = rows.filter_map(|(_, key, row)| (!row.is_null()).then_some((key, row)));
+        prop_assert_eq!(shop.rows(&table.name), rows.collect::<Value>());
+    }
+    Ok(())
+}
+
+/// Checks the property with a cluster for each version. A migration cannot reverse a move that also converts shapes.
+fn check_clusters(mut plan: Plan, operations: &[Operation]) -> Result<(), TestCaseError> {
+    plan.is_reshaped = false;
+    let layouts = [&Layout::new(&plan.tables(false), &[]), &plan.layout()];
+    let mut clusters = Clusters::new([LEVEL_MAX; 2], layouts, Rc::new(|_, _, _| None), Rc::new(program));
+    let (mut entities, mut is_new) = ([Entity::default(); KEYS], false);
+    for operation in operations.iter().chain(&[Operation::Advance; 2]) {
+        match *operation {
+            Operation::Command(writes) => clusters.serving.write(command(plan, is_new, &mut entities, writes)),
+            Operation::Advance => {
+                clusters.switch();
+                is_new = !is_new;
+            }
+            Operation::Work | Operation::Abort => clusters.catch_up(),
+        }
+        agrees(&clusters.serving, plan, is_new, &entities)?;
     }
     Ok(())
 }
@@ -265,5 +291,10 @@ proptest! {
     #[test]
     fn each_version_reads_back_its_parts(plan in plans(), operations in operations()) {
         check(plan, &operations)?;
+    }
+
+    #[test]
+    fn each_cluster_reads_back_its_parts(plan in plans(), operations in operations()) {
+        check_clusters(plan, &operations)?;
     }
 }

@@ -6,6 +6,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
+use super::clusters::Clusters;
 use super::*;
 
 const VALUES: usize = 5;
@@ -109,7 +110,19 @@ struct Model {
 
 impl Model {
     fn new(level: Level, generations: Vec<Generation>) -> Model {
-        let all = generations.clone();
+        let (migrate, program) = Model::code(generations.clone());
+        Model {
+            shop: Shop::new(level, &[table("t0", 1, &[])], migrate, program),
+            generations,
+            finalized: 0,
+            stage: None,
+            layout: Layout::new(&[table("t0", 1, &[])], &[]),
+            since: None,
+            rows: BTreeMap::new(),
+        }
+    }
+
+    fn code(all: Vec<Generation>) -> (Migrate, Program) {
         let migrate: Migrate = Rc::new(move |_, (from, to), document| {
             let steps = (from..to).map(|it| (it, 0)).chain((to..from).rev().map(|it| (it, 1)));
             let mappings = steps.map(|(shape, way)| &all[usize::from(shape) - 1].mappings[way]);
@@ -125,15 +138,7 @@ impl Model {
                 _ => panic!("{name}"),
             }
         });
-        Model {
-            shop: Shop::new(level, &[table("t0", 1, &[])], migrate, program),
-            generations,
-            finalized: 0,
-            stage: None,
-            layout: Layout::new(&[table("t0", 1, &[])], &[]),
-            since: None,
-            rows: BTreeMap::new(),
-        }
+        (migrate, program)
     }
 
     /// Returns 1 if the new layout is active, and 0 otherwise.
@@ -295,6 +300,44 @@ fn check(level: Level, generations: Vec<Generation>, operations: &[Operation]) -
     Ok(())
 }
 
+/// Checks the first generation with a cluster for each version. Each step of a change is a cutover instead.
+fn check_clusters(level: Level, generations: Vec<Generation>, operations: &[Operation]) -> Result<(), TestCaseError> {
+    let mut model = Model::new(level, generations.clone());
+    let has_conversion = matches!(generations[0].notation, Notation::Shape | Notation::RenameWithShape);
+    let (migrate, program) = Model::code(generations);
+    let mut clusters = Clusters::new([level; 2], [&model.layout, &model.next_layout()], migrate, program);
+    let mut is_rescanned = false;
+    for operation in operations.iter().chain(&[Operation::Advance, Operation::Advance]) {
+        match operation {
+            Operation::Advance | Operation::Trap(..) => {
+                clusters.switch();
+                model.stage = model.stage.is_none().then_some(Stage::Switched);
+            }
+            Operation::Work | Operation::Settle | Operation::End => clusters.catch_up(),
+            // A scan misses the writes between two states, so it must follow a single one.
+            Operation::Fix => {
+                clusters.catch_up();
+                is_rescanned = has_conversion;
+            }
+            write => {
+                clusters.serving.run.time = clusters.serving.run.time.max(clusters.following.run.time);
+                std::mem::swap(&mut model.shop, &mut clusters.serving);
+                let is_update = matches!(write, Operation::Set { key, .. } if model.rows.contains_key(key));
+                model.perform(write);
+                std::mem::swap(&mut model.shop, &mut clusters.serving);
+                if std::mem::take(&mut is_rescanned) && is_update {
+                    clusters.trim_journal();
+                    clusters.catch_up();
+                }
+            }
+        }
+        std::mem::swap(&mut model.shop, &mut clusters.serving);
+        model.agrees()?;
+        std::mem::swap(&mut model.shop, &mut clusters.serving);
+    }
+    Ok(())
+}
+
 fn generations() -> impl Strategy<Value = Vec<Generation>> {
     let field = prop_oneof![
         Just([0, 1, 2, 3, 4]),
@@ -355,16 +398,23 @@ proptest! {
     fn each_version_reads_back_its_writes(generations in generations(), operations in operations()) {
         check(LEVEL_MAX, generations, &operations)?;
     }
+
+    #[test]
+    fn each_cluster_reads_back_its_writes(generations in generations(), operations in operations()) {
+        check_clusters(LEVEL_MAX, generations, &operations)?;
+    }
 }
 
 #[test]
 fn property_fails_without_remainders() {
-    let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig {
-        max_shrink_iters: 0,
-        ..config()
-    });
-    let result = runner.run(&(generations(), operations()), |(generations, operations)| {
-        check(Level(3), generations, &operations)
-    });
-    assert!(result.unwrap_err().to_string().contains("left == right"));
+    for check in [check, check_clusters] {
+        let mut runner = proptest::test_runner::TestRunner::new(ProptestConfig {
+            max_shrink_iters: 0,
+            ..config()
+        });
+        let result = runner.run(&(generations(), operations()), |(generations, operations)| {
+            check(Level(3), generations, &operations)
+        });
+        assert!(result.unwrap_err().to_string().contains("left == right"));
+    }
 }

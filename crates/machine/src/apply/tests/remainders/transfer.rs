@@ -60,7 +60,7 @@ impl Shop {
     }
 
     /// Runs a takeover, and returns the number of pages.
-    fn take_over(&mut self, source: &mut Shop, excluded: &[&str]) -> Result<usize, &'static str> {
+    pub(super) fn take_over(&mut self, source: &mut Shop, excluded: &[&str]) -> Result<usize, &'static str> {
         let (addresses, hold_ms, to) = (vec!["other:1".to_owned()], 5000, self.catalog().cluster.id);
         let change = fixtures::planned(self.run.control(Body::PlanTakeover(PlanTakeover {
             from: addresses.clone(),

@@ -13,7 +13,7 @@ use crate::migration::model::mapping::{MappedMove, MappedRow, MappedTable, Mappi
 use crate::tables::model::json;
 use crate::tables::model::moves::dropped_field;
 use crate::tables::model::moves::fields::with_fields_of;
-use crate::{Misuse, MoveProgram, TransformFailure, limits};
+use crate::{Feature, Misuse, MoveProgram, Row, Shape, TransformFailure, limits};
 
 impl CommandContext<'_> {
     /// Returns the target rows of a source row. `looked_up` has the document of each of the table's lookups.
@@ -40,7 +40,7 @@ impl CommandContext<'_> {
                 return Err(name.invalid(reason));
             } else {
                 for one in mapping.moves_from(output.table) {
-                    rows.extend(self.move_row(mapping, one, &output)?);
+                    rows.extend(self.move_row(table, one, &output)?);
                 }
             }
             if rows.len() > limits::MAPPED_ROWS_MAX {
@@ -74,9 +74,39 @@ impl CommandContext<'_> {
         Ok(keys)
     }
 
+    /// Returns the source row that the local rows under `key` map back to. The table's moves must not change keys.
+    /// `shape` is the shape in which the source sends the table.
+    pub(crate) fn unmap_row(
+        &mut self,
+        table: MappedTable<'_>,
+        key: &[u8],
+        shape: Shape,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let (mapping, name) = (table.mapping, table.spec.to.as_str());
+        if !mapping.consumes(name) {
+            return self.stored_as(name, key, Some(shape));
+        }
+        let mut document = None;
+        for one in mapping.moves_from(name) {
+            let program = one.opposite.document.as_ref();
+            if let Some(row) = self.stored_as(one.target, key, program.is_none().then_some(shape))? {
+                document = match program {
+                    Some(program) => {
+                        let name = RowName::of_move(one, key);
+                        self.combine(name, program, Some(&row), document.as_deref())?
+                    }
+                    None => Some(row),
+                };
+            }
+        }
+        Ok(document)
+    }
+
     fn in_target_shape(&mut self, output: Output<'_>) -> Result<MappedRow, Misuse> {
         let (_, shape) = self.tables.find(output.table)?;
-        let document = match output.shape.filter(|from| *from != shape) {
+        let from = output.shape.filter(|from| *from != shape);
+        let original = from.map(|from| Row::new(from, output.document.clone()));
+        let document = match from {
             Some(from) => self.convert(
                 self.tables.version,
                 output.table,
@@ -97,27 +127,27 @@ impl CommandContext<'_> {
             },
             patch: output.patch,
             is_transformed: output.shape != Some(shape),
+            original,
         })
     }
 
     /// Runs one move on a row, as an upgrade or a revert within one cluster would.
     fn move_row(
         &mut self,
-        mapping: &Mapping,
+        table: MappedTable<'_>,
         one: MappedMove<'_>,
         row: &Output<'_>,
     ) -> Result<Option<MappedRow>, Misuse> {
-        let name = RowName::of_move(one, &row.key);
+        let (mapping, name) = (table.mapping, RowName::of_move(one, &row.key));
         let (_, shape) = self.tables.find(one.target)?;
         let program = one.direction.document.as_ref();
         let is_created = matches!(program, Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. }));
         let spec = self.tables.version.manifest.table(one.target);
         let contract = self.tables.contract();
         let converts = |from| !mapping.moves_backward && spec.is_some_and(|spec| spec.converts_from(contract, from));
-        let document = match row
-            .shape
-            .filter(|from| *from != shape && (!is_created || converts(*from)))
-        {
+        let from = (row.shape).filter(|from| *from != shape && (!is_created || converts(*from)));
+        let original = (from.filter(|_| program.is_none())).map(|from| Row::new(from, row.document.clone()));
+        let document = match from {
             Some(from) => self.convert(self.tables.version, one.target, &row.key, &row.document, from, shape)?,
             None => row.document.clone(),
         };
@@ -125,10 +155,15 @@ impl CommandContext<'_> {
             return Ok(None);
         };
         let siblings = mapping.moves_from(one.source).map(|other| other.direction);
-        if let Some(field) = dropped_field(siblings, &document).map_err(|_| name.not_an_object())? {
+        let dropped = dropped_field(siblings, &document).map_err(|_| name.not_an_object())?;
+        if let Some(field) = dropped.filter(|_| !table.may_omit_fields) {
             return Err(name.invalid(format!("no move copies its field {field}")));
         }
-        let patch = program.and_then(|program| patch_of(mapping, one, program, &row.key));
+        let mut patch = program.and_then(|program| patch_of(mapping, one, program, &row.key));
+        if let Some(patch) = patch.as_mut().filter(|_| self.tables.catalog.has(Feature::Remainders)) {
+            // Without a main part, nothing else would carry a change of the expiry time back.
+            patch.sets_expiry |= !patch.has_main_part;
+        }
         let document = match program.filter(|_| patch.is_none()) {
             None => Some(document),
             Some(program) => self.combine(name, program, Some(&document), None)?,
@@ -143,6 +178,7 @@ impl CommandContext<'_> {
             },
             patch,
             is_transformed: true,
+            original,
         }))
     }
 

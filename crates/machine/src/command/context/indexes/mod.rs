@@ -51,6 +51,8 @@ pub(crate) struct Indexing {
     pending_duplicates: Vec<(TableId, [Bytes; 2])>,
     /// Whether the last record of a store of remainders was deleted.
     pub(crate) has_emptied_store: bool,
+    /// Rows whose deletion must reach the state before their new document, so that the journal records it.
+    pub(crate) recreated: BTreeSet<(TableId, Bytes)>,
 }
 
 /// An index that a scan has requested by name.

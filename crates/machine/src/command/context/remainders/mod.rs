@@ -2,6 +2,7 @@
 //! [`CommandContext::write_row`]. The resulting writes have a separate size limit.
 
 mod displaced;
+mod foreign;
 mod schemas;
 mod shapes;
 
@@ -13,7 +14,9 @@ use crate::outcome::failure::Oversize;
 use crate::state::system::decode;
 use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::{Record, TOTALS, Totals};
-use crate::{Misuse, Row, TableId};
+use crate::{Feature, Misuse, Row, TableId};
+
+pub(crate) use foreign::ForeignWrite;
 
 /// The size of the remainders and their rows above which a command fails. Changing it requires a new level.
 pub(super) const REMAINDER_BYTES_MAX: usize = 128 << 20;
@@ -36,7 +39,7 @@ impl<'r> RowId<'r> {
 
 /// Turns a failure of the application's code into `None`. Code that runs only to maintain a remainder must never fail
 /// a command, because it may be the reason for a revert.
-pub(super) fn attempt<T>(result: Result<T, Misuse>) -> Result<Option<T>, Misuse> {
+pub(crate) fn attempt<T>(result: Result<T, Misuse>) -> Result<Option<T>, Misuse> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(Misuse::Failed(_)) => Ok(None),
@@ -54,11 +57,32 @@ impl<'a> CommandContext<'a> {
     /// has already computed that.
     #[inline]
     pub(super) fn write_row(&mut self, at: RowId<'_>, row: Option<Row>, converted: Option<&Row>) -> Result<(), Misuse> {
+        if !self.tables.catalog.journals.is_empty() && row.is_some() {
+            self.record_recreation(at)?;
+        }
         if self.tables.catalog.remainders.is_empty() {
             self.effects.writes.insert(at.id, at.key, row);
             return Ok(());
         }
         self.write_with_remainders(at, row, converted)
+    }
+
+    /// Records that a row is created again after its deletion or expiry, which ends its values in another cluster too.
+    #[inline(never)]
+    fn record_recreation(&mut self, at: RowId<'_>) -> Result<(), Misuse> {
+        let catalog = self.tables.catalog;
+        if !catalog.has(Feature::Remainders) || !catalog.records_for_revert(self.application()) {
+            return Ok(());
+        }
+        let has_ended = match self.effects.writes.get(at.id, at.key) {
+            Some(written) => written.is_none(),
+            None => self.is_expired(at.id, at.key)?,
+        };
+        if has_ended {
+            let recreated = &mut self.indexing.get_or_insert_default().recreated;
+            recreated.insert((at.id, Bytes::copy_from_slice(at.key)));
+        }
+        Ok(())
     }
 
     #[inline(never)]

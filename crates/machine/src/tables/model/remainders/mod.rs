@@ -21,12 +21,16 @@ pub struct Store {
     /// The latest version that used the layout.
     pub version: Version,
     pub contents: Contents,
+    /// Whether the store serves the layout of another cluster, to which a cutover can return. It then remains even if it
+    /// is empty.
+    pub is_foreign: bool,
 }
 record!(Store {
     id,
     table,
     version,
-    contents
+    contents,
+    is_foreign
 });
 
 /// The kind of values in a store.

@@ -1,0 +1,144 @@
+//! Two clusters that run different versions, and a driver for the migrations between them.
+
+use super::*;
+use crate::apply::tests::migration_fixtures as fixtures;
+use crate::migration::model::journal::{ControlJournal, JournalStep, journal_of};
+use crate::migration::model::mapping::Mapping;
+use crate::migration::model::replication::{Replicate, ReplicationOptions, ReplicationVerdict};
+
+pub(super) struct Clusters {
+    pub(super) serving: Shop,
+    pub(super) following: Shop,
+    tables: Vec<MigrationTable>,
+    mapping: Mapping,
+    /// The migration that runs in the following cluster.
+    change: ChangeId,
+}
+
+/// Returns a direction with a jq program in place of each query.
+fn as_jq(direction: &Direction) -> Direction {
+    let [key, document] = [&direction.key, &direction.document].map(|program| match program.clone()? {
+        MoveProgram::Query { name } => Some(MoveProgram::Jq { text: name }),
+        other => Some(other),
+    });
+    Direction { key, document }
+}
+
+impl Clusters {
+    /// Starts to migrate from version 1, which has the first layout, to version 2.
+    pub(super) fn new(levels: [Level; 2], layouts: [&Layout; 2], migrate: Migrate, program: Program) -> Clusters {
+        let [serving, following] = [0, 1].map(|side| {
+            let mut layout = layouts[side].clone();
+            layout.contract.moves.clear();
+            let mut shop = Shop::new(levels[side], &layout.tables, migrate.clone(), program.clone());
+            (shop.run, shop.version) = (Run::of(ClusterId(7 + side as u64), levels[side]), side as u32);
+            shop.run.install_transform();
+            layout.finalize = true;
+            shop.upgrade(&layout);
+            shop
+        });
+        let moves = layouts[1].contract.moves.iter().map(|one| TableMove {
+            since: Version(2),
+            forward: as_jq(&one.forward),
+            back: as_jq(&one.back),
+            ..one.clone()
+        });
+        let tables = layouts[0].tables.iter().map(|it| fixtures::table(&it.name, &it.name));
+        let mut clusters = Clusters {
+            serving,
+            following,
+            tables: tables.collect(),
+            mapping: Mapping {
+                moves: moves.collect(),
+                ..Mapping::default()
+            },
+            change: ChangeId(0),
+        };
+        clusters.follow(None);
+        clusters
+    }
+
+    fn follow(&mut self, since: Option<Index>) {
+        let source = self.serving.catalog();
+        let plan = PlanMigration {
+            cluster: source.cluster.id,
+            since,
+            ..fixtures::plan(self.tables.clone())
+        };
+        let options = ReplicationOptions {
+            source_history: source.history().unwrap().0,
+            mirrors_source: true,
+            ..ReplicationOptions::default()
+        };
+        let (mapping, cluster) = (self.mapping.clone(), self.following.catalog().cluster.id);
+        let body = Body::Replicate(Replicate::Plan { plan, options, mapping });
+        self.change = fixtures::planned(self.following.run.control(body));
+        self.serving.control_journal(JournalStep::AddReader { cluster });
+        for shop in [&mut self.serving, &mut self.following] {
+            while shop.catalog().journals["notes"].needs_backfill {
+                shop.control_journal(JournalStep::Backfill);
+            }
+        }
+    }
+
+    /// Applies pages until the copy is verified.
+    #[track_caller]
+    pub(super) fn catch_up(&mut self) {
+        let (source, change) = (&self.serving, self.change);
+        self.following.run.time = self.following.run.time.max(source.run.time);
+        while let Some(request) = self.following.catalog().page_request(change, 2) {
+            let pending = source.run.machine.source_page("notes", &request, &source.run.rows);
+            let pending = pending.unwrap();
+            let (stream, offsets) = pending.events_needed();
+            let events = source.run.rows.events.iter();
+            let events = events.filter(|(name, event)| *name == stream && offsets.contains(&event.offset));
+            let events: Vec<Event> = events.map(|(_, event)| event.clone()).collect();
+            let page = pending.finish(Some(&events), &mut source.code()).unwrap();
+            if !self.following.catalog().has_news(change, &page) {
+                let state = &self.following.catalog().replications[&change];
+                assert!(matches!(state.verdict, ReplicationVerdict::Equal { .. }), "{state:?}");
+                return;
+            }
+            let output = (self.following).apply(Body::Replicate(Replicate::Page { change, request, page }));
+            assert!(matches!(output, Output::Decision(Decision::Done { .. })), "{output:?}");
+        }
+        panic!(
+            "the migration is stuck: {:?}",
+            self.following.catalog().changes[&change]
+        );
+    }
+
+    /// Makes the following cluster take over, and starts the migration in the opposite direction.
+    #[track_caller]
+    pub(super) fn switch(&mut self) {
+        self.catch_up();
+        self.following.take_over(&mut self.serving, &[]).unwrap();
+        std::mem::swap(&mut self.serving, &mut self.following);
+        (self.tables, self.mapping) = self.mapping.reverse(&self.tables).unwrap();
+        self.follow(Some(self.serving.run.machine.applied()));
+    }
+
+    /// Discards the changes that the following cluster has not read, so that it scans the tables again.
+    pub(super) fn trim_journal(&mut self) {
+        let end = self.serving.run.machine.streams().get(&journal_of("notes")).copied();
+        let starts = end.map(|end| (journal_of("notes"), end)).into_iter().collect();
+        self.serving.run.control(Body::TrimStreams(TrimStreams { starts }));
+    }
+
+    pub(super) fn finalize(&mut self) {
+        let mut changes = self.serving.catalog().changes.iter();
+        let (&takeover, _) = changes
+            .rfind(|(_, it)| matches!(it.subject, Subject::Takeover(_)))
+            .unwrap();
+        assert_eq!(self.serving.run.step(takeover, Step::Finalize), "done");
+        self.serving.settle();
+    }
+}
+
+impl Shop {
+    fn control_journal(&mut self, step: JournalStep) {
+        let application = "notes".into();
+        self.run
+            .control(Body::ControlJournal(ControlJournal { application, step }));
+    }
+}

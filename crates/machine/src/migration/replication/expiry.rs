@@ -1,0 +1,96 @@
+//! The expiry of rows that moves split or merge. A part must never expire because of another part's time.
+
+use super::batch::{Batch, UpdateCause};
+use super::ledger::Output;
+use super::sources::Claim;
+use crate::migration::model::mapping::Mapping;
+use crate::tables::model::json;
+use crate::{MoveProgram, StateError, TimeMs};
+
+/// The time by which this cluster's clock may be behind when the source deletes an expired row. Changing it requires a
+/// new level.
+const CLOCK_SKEW_MS: u64 = 5000;
+
+impl Mapping {
+    /// Returns the number of parts that a merged row has, if every move into its table lists its fields.
+    pub(super) fn listed_parts(&self, table: &str, document: &[u8]) -> Option<usize> {
+        let has_part = |program: &Option<MoveProgram>| match program {
+            Some(MoveProgram::Pick { fields }) => Some(fields.iter().any(|it| json::find(document, it).is_some())),
+            Some(_) | None => None,
+        };
+        let moves = self.directed_moves().filter(|one| one.target == table);
+        moves
+            .map(|one| has_part(&one.direction.document).map(usize::from))
+            .sum()
+    }
+}
+
+impl Batch<'_> {
+    /// Returns whether a claim is one of several parts whose latest expiry time the row gets. A split row instead expires
+    /// with its main part, if it has one.
+    pub(super) fn shares_expiry(&self, claim: &Claim) -> bool {
+        let (pass, mapping) = (self.pass, &self.pass.state.mapping);
+        let patch = claim.mapped.patch.as_ref();
+        pass.combines_expiry
+            && mapping.consumes(&pass.plan.tables[claim.position].to)
+            && patch.is_some_and(|patch| !(patch.is_only_part || (mapping.moves_backward && patch.has_main_part)))
+    }
+
+    /// Gives each merged row the latest expiry time of its parts. The times of parts outside the batch are unknown, but
+    /// none is later than that of the row.
+    pub(super) fn combine_expiry_times(&mut self) -> Result<(), StateError> {
+        let (pass, mut rows) = (self.pass, std::mem::take(&mut self.rows));
+        for (id, local) in rows.iter_mut().filter(|(_, local)| !local.part_times.is_empty()) {
+            let (table, Some(image)) = (pass.origin.table_of(id.0), &mut local.row.image) else {
+                continue;
+            };
+            let parts = if pass.is_reverse() {
+                let moves = pass.state.mapping.directed_moves().filter(|one| one.target == table);
+                (pass.state.mapping.listed_parts(table, &image.document)).unwrap_or_else(|| moves.count())
+            } else {
+                self.record(id)?.target.as_ref().map_or(0, |target| target.owners.len())
+            };
+            let has_other_parts = parts > local.part_times.len() && !local.is_recreated;
+            let others = local.stored.iter().filter(|_| has_other_parts);
+            let times = others
+                .map(|stored| stored.expires_at)
+                .chain(local.part_times.iter().copied());
+            image.expires_at = times.reduce(|one, other| Some(one?.max(other?))).flatten();
+        }
+        self.rows = rows;
+        Ok(())
+    }
+
+    /// Returns whether a part of a split row remains although its source row no longer provides it. That is the case if
+    /// the source row has expired, and this cluster's version has given the part a longer life.
+    pub(super) fn outlives_source(
+        &self,
+        position: usize,
+        cause: &UpdateCause,
+        part: &Output,
+    ) -> Result<bool, StateError> {
+        let (pass, mapping) = (self.pass, &self.pass.state.mapping);
+        let is_split = !mapping.moves_backward && mapping.moves_from(&pass.plan.tables[position].to).count() > 1;
+        let UpdateCause::Changed {
+            before,
+            after,
+            is_recreated,
+        } = cause
+        else {
+            return Ok(false);
+        };
+        if !pass.retains_values || !is_split || part.patch.is_some() {
+            return Ok(false);
+        }
+        let Some(before) = before else {
+            return Ok(after.is_some());
+        };
+        let is_due = |at: &TimeMs| at.0 <= pass.time.0.saturating_add(CLOCK_SKEW_MS);
+        let expired = before.image.expires_at.filter(is_due);
+        let Some(expired) = expired.filter(|_| after.is_none() || *is_recreated) else {
+            return Ok(false);
+        };
+        let stored = self.stored_image(&part.row)?;
+        Ok(stored.is_some_and(|it| it.expires_at.is_none_or(|at| at > expired.max(pass.time))))
+    }
+}
