@@ -3,8 +3,8 @@
 //! The source checks this, because the destination may run release 0.2.0.
 
 use machine::{
-    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Right, Serving, SubmitError, TIMERS,
-    refused,
+    ClusterId, Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Right, Serving,
+    SubmitError, TIMERS, refused,
 };
 
 use crate::http::cursor::Range;
@@ -24,7 +24,7 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
     let catalog = api.cluster.catalog();
     match (&requested.step, &catalog.cluster.service.serving) {
         (HandoverStep::Fence { addresses, .. }, Serving::Here) => {
-            if let Some(reason) = loss(api, addresses).await? {
+            if let Some(reason) = loss(api, requested.to, addresses).await? {
                 return Ok(refused("handover_invalid", reason));
             }
         }
@@ -32,7 +32,7 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
         (HandoverStep::Commit { fence: index }, Serving::Fenced { fence })
             if (fence.to, fence.index) == (requested.to, *index) =>
         {
-            if let Some(reason) = loss(api, &fence.addresses).await? {
+            if let Some(reason) = loss(api, requested.to, &fence.addresses).await? {
                 // The destination gives up after a refused commit, so the refusal must be final. Lift the fence first,
                 // so that apply itself refuses the commit.
                 let step = HandoverStep::Lift { fence: Some(*index) };
@@ -53,11 +53,11 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
 }
 
 /// Describes the timers, calls, roles or remainders that the cluster at `addresses` would lose.
-async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitError> {
+async fn loss(api: &Api, to: ClusterId, addresses: &[String]) -> Result<Option<String>, SubmitError> {
     let lost = timers_of_level_3(api).await?.or_else(|| roles_of_level_3(api));
     let losses = [
         (Feature::FailedTimers, lost.or_else(|| calls(api))),
-        (Feature::Remainders, omitted_remainders(api).await?),
+        (Feature::Remainders, omitted_remainders(api, to).await?),
     ];
     if losses.iter().all(|(_, lost)| lost.is_none()) {
         return Ok(None);
@@ -74,9 +74,14 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
 }
 
 /// Describes the first remainders that stay behind. Release 0.3.0 would not ask the operator to accept their loss.
-async fn omitted_remainders(api: &Api) -> Result<Option<String>, SubmitError> {
-    let tables = remainders::counts(api, &api.cluster.catalog()).await;
-    let tables = tables.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
+/// Displaced values do not prevent a revert, because ordinary writes after a cutover create them.
+async fn omitted_remainders(api: &Api, to: ClusterId) -> Result<Option<String>, SubmitError> {
+    let catalog = api.cluster.catalog();
+    let tables = remainders::counts(api, &catalog).await;
+    let mut tables = tables.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
+    if catalog.cluster.service.predecessors.contains(&to) {
+        tables.retain(|it| it.converting || it.count > it.displaced);
+    }
     Ok(tables.first().map(|it| {
         let when = if it.converting {
             " once the table's rows are converted"

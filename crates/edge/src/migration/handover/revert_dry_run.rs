@@ -4,8 +4,12 @@
 
 use axum::Json;
 use axum::extract::Request;
-use client::wire::{Code, RevertRequest, TakeBackDryRunRequest, TakeoverDryRun, TakeoverRequest};
-use machine::{ChangeId, Stage};
+use client::wire::{
+    Code, RemainderCounts, RevertRequest, TakeBackDryRunRequest, TakeoverDryRun, TakeoverFinding,
+    TakeoverFindingStatus, TakeoverRequest,
+};
+use machine::migration::model::assessment::Finding;
+use machine::{ChangeId, Feature, Level, Stage};
 
 use super::{parse_cluster, peers};
 use crate::codes::ApiError;
@@ -13,7 +17,7 @@ use crate::http::error_sets::{ControlProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
 use crate::limits::REVERT_DRY_RUN_TIME_MAX;
 use crate::migration::remote::{identified, other_cluster_within, remote_error};
-use crate::migration::service;
+use crate::migration::{remainders, service};
 use crate::service::Api;
 
 problems!(Problems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
@@ -54,8 +58,54 @@ pub(crate) async fn at_successor(
             let detail = "the other cluster's release has no dry run: use `seachange migrate revert --dry-run`";
             Err(ApiError::new(Code::ChangeRefused, detail))
         }
-        result => result.map(Json).map_err(remote_error),
+        Ok(mut dry_run) => {
+            let level = Level(source.level().await.map_err(remote_error)?.level);
+            if level < Feature::Remainders.level() && catalog.has(Feature::Remainders) {
+                let counts = remainders::counts(&api, &catalog).await?;
+                let warnings = unreported(&dry_run, &counts, level);
+                dry_run.findings.extend(warnings);
+            }
+            Ok(Json(dry_run))
+        }
+        Err(error) => Err(remote_error(error)),
     }
+}
+
+/// Returns the warnings about values that stay in this cluster. A destination of release 0.3.0 does not know of them.
+fn unreported(dry_run: &TakeoverDryRun, counts: &[RemainderCounts], level: Level) -> Vec<TakeoverFinding> {
+    let warning = |code: &str, name: String, message: String| {
+        let mut finding = TakeoverFinding::default();
+        (finding.code, finding.status) = (code.to_owned(), TakeoverFindingStatus::Warning);
+        (finding.name, finding.message) = (name, message);
+        finding
+    };
+    let is_reported = |codes: &[&str], name: &str| {
+        let mut findings = dry_run.findings.iter();
+        findings.any(|it| it.name == name && codes.contains(&it.code.as_str()))
+    };
+    let mut warnings = Vec::new();
+    for counts in counts.iter().filter(|it| it.displaced > 0) {
+        let (table, count) = (format!("{}.{}", counts.application, counts.table), counts.displaced);
+        let name = format!("{table}:remainders");
+        if !is_reported(&[Finding::REMAINDERS], &name) {
+            let message = format!(
+                "displaced values of table {table} stay behind, because the destination is at level {level} (remainders: \
+                 {count})"
+            );
+            warnings.push(warning(Finding::REMAINDERS, name, message));
+        }
+    }
+    let earlier = dry_run.findings.iter().filter(|it| it.code == Finding::EARLIER_VERSION);
+    for name in earlier.map(|it| &it.name) {
+        if !is_reported(&[Finding::LATER_VALUES, Finding::LOSSY_LAYOUTS], name) {
+            let message = format!(
+                "any values of {name} that only the later version can represent stay in the source. The destination is at \
+                 level {level}, so its writes can also replace them there"
+            );
+            warnings.push(warning(Finding::LOSSY_LAYOUTS, name.clone(), message));
+        }
+    }
+    warnings
 }
 
 /// Check a takeover from the successor
@@ -82,4 +132,23 @@ pub(crate) async fn at_predecessor(api: Api, request: Request) -> Result<Json<Ta
         leave_behind: requested.revert.leave_behind,
     };
     Ok(Json(service::dry_run_takeover(&api, takeover).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_destination_gets_each_warning_once() {
+        let (mut earlier, mut counts) = (TakeoverFinding::default(), RemainderCounts::default());
+        (earlier.code, earlier.name) = (Finding::EARLIER_VERSION.into(), "shop".into());
+        (counts.application, counts.table, counts.displaced) = ("shop".into(), "orders".into(), 2);
+        let (mut dry_run, counts) = (TakeoverDryRun::default(), [counts]);
+        dry_run.findings.push(earlier);
+        let warnings = unreported(&dry_run, &counts, Level(3));
+        let names: Vec<_> = warnings.iter().map(|it| it.name.as_str()).collect();
+        assert_eq!(names, ["shop.orders:remainders", "shop"]);
+        dry_run.findings.extend(warnings);
+        assert_eq!(unreported(&dry_run, &counts, Level(3)), []);
+    }
 }

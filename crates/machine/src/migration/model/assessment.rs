@@ -45,6 +45,14 @@ impl Finding {
     pub const DROPPED_COLLECTION: &'static str = "dropped_collection";
     /// The code of a reason why the takeover cannot be reverted.
     pub const NO_REVERT: &'static str = "no_revert";
+    /// The code of a destination whose version is earlier than the source's.
+    pub const EARLIER_VERSION: &'static str = "earlier_version";
+    /// The code of reverted or displaced values that stay behind.
+    pub const REMAINDERS: &'static str = "remainders";
+    /// The code of values that only one version can represent, and that a cluster below level 4 does not retain.
+    pub const LOSSY_LAYOUTS: &'static str = "lossy_layouts";
+    /// The code of values that only the source's later version can represent, and that stay in the source.
+    pub const LATER_VALUES: &'static str = "later_values";
 
     /// Creates a finding without a count.
     #[must_use]

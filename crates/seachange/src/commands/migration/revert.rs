@@ -5,9 +5,11 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::{
     Code, ConfirmedReopenRequest, FinalizeRequest, HandoverRequest, HandoverStepName, LineageRecord, ReopenRequest,
-    RevertRecord, RevertRequest, RevertStage, Stage, TakeoverRecord,
+    RevertRecord, RevertRequest, RevertStage, Stage, TakeoverDryRun, TakeoverFindingStatus, TakeoverRecord,
 };
 use environment::Environment;
+use machine::migration::model::assessment::Finding;
+use machine::{DOCUMENTS, TRANSFORM};
 
 use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
@@ -18,6 +20,8 @@ use crate::cli::output;
 
 /// The time after which the command reports that it is still waiting, or that the cluster does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The longest time for which a revert waits for its warnings.
+const WARNINGS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Flags of `migrate revert`.
 #[derive(Debug, clap::Args)]
@@ -133,18 +137,32 @@ impl RevertArguments {
         let addresses = status.members.into_iter().map(|member| member.http_address);
         let is_dry_run = self.takeover.dry_run;
         let request = self.takeover.into_request(addresses.collect());
+        let mut options = RevertRequest::default();
+        (options.hold_ms, options.leave_behind) = (request.hold_ms, request.leave_behind.clone());
         if !is_dry_run && concludes_takeovers(&admin).await? {
-            let mut options = RevertRequest::default();
-            (options.hold_ms, options.leave_behind) = (request.hold_ms, request.leave_behind.clone());
+            let warnings = if self.cluster.json {
+                TakeoverDryRun::default()
+            } else {
+                layout_warnings(&admin, switched.id, &options, &environment).await
+            };
             let revert = request_revert(&admin, switched.id, &options, &environment).await?;
             if revert.stage != RevertStage::Unsupported {
-                return show(&new_takeover(revert, status.cluster, request.from)?, &self.cluster);
+                let takeover = new_takeover(revert, status.cluster, request.from)?;
+                super::dry_run::report(&warnings, &REPORTED);
+                if !self.cluster.json {
+                    let serving = self.cluster.admin(&environment)?;
+                    report_earlier_versions(&admin, &serving, &warnings).await;
+                }
+                return show(&takeover, &self.cluster);
             }
         }
         let previous = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
         wait_for_reverse_sync(&previous, &status.cluster, &environment).await?;
         if is_dry_run {
-            return super::dry_run::run(&previous, async { Ok(admin) }, &request, &self.cluster).await;
+            let warnings = layout_warnings(&admin, switched.id, &options, &environment)
+                .await
+                .findings;
+            return super::dry_run::run(&previous, async { Ok(admin) }, &request, warnings, &self.cluster).await;
         }
         let is_old_release = !self.cluster.json && matches!(lineage(&previous).await, Ok(None));
         let unenforced = if is_old_release {
@@ -155,6 +173,48 @@ impl RevertArguments {
         let id = previous.take_over(&request).await?.change;
         super::dry_run::report(&unenforced, &REPORTED);
         wait(&previous, id, &self.cluster, &environment).await
+    }
+}
+
+/// Returns the warnings about values that stay in the serving cluster. A revert is urgent, so they are omitted if the dry
+/// run fails or is slow.
+async fn layout_warnings(admin: &Admin, id: u64, options: &RevertRequest, environment: &Environment) -> TakeoverDryRun {
+    let dry_run = environment::timeout(environment, WARNINGS_WAIT_MAX, admin.dry_run_revert(id, options));
+    let Ok(Ok(mut dry_run)) = dry_run.await else {
+        return TakeoverDryRun::default();
+    };
+    let codes = [Finding::LATER_VALUES, Finding::LOSSY_LAYOUTS, Finding::REMAINDERS];
+    dry_run
+        .findings
+        .retain(|it| it.status == TakeoverFindingStatus::Warning && codes.contains(&it.code.as_str()));
+    dry_run
+}
+
+/// Warns about each application that has returned to an earlier version, unless the dry run has done so. The revert has
+/// succeeded, so errors are ignored.
+async fn report_earlier_versions(reverted: &Admin, serving: &Admin, reported: &TakeoverDryRun) {
+    let Ok((before, now)) = futures::try_join!(reverted.apps(), serving.apps()) else {
+        return;
+    };
+    for app in before
+        .apps
+        .iter()
+        .filter(|app| app.name != DOCUMENTS && app.name != TRANSFORM)
+    {
+        let earlier = now
+            .apps
+            .iter()
+            .find(|it| it.name == app.name)
+            .and_then(|it| it.in_force);
+        if let Some((earlier, later)) = earlier.zip(app.in_force).filter(|(earlier, later)| earlier < later)
+            && reported.findings.iter().all(|finding| finding.name != app.name)
+        {
+            output::progress(format!(
+                "warning: {} has returned from version {later} to version {earlier}. Any values that only version \
+                 {later} can represent stay in the other cluster, so keep it and do not finalize while you need them",
+                output::one_line(&app.name)
+            ));
+        }
     }
 }
 

@@ -100,6 +100,7 @@ impl SwitchArguments {
                 &admin,
                 remote.cluster_at(&admin, &request.from),
                 &request,
+                Vec::new(),
                 &self.cluster,
             )
             .await;

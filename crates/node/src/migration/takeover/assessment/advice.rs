@@ -9,7 +9,7 @@ use machine::{
     ChangeId, DOCUMENTS, Feature, Level, Migration, MigrationTable, PlanMigration, Setting, TRANSFORM, Version,
 };
 
-use super::{Assessment, Inventory, accepts, coverage};
+use super::{Assessment, Inventory, accepts, coverage, layouts};
 
 /// The properties of the source that only the advice depends on.
 pub(super) struct Context {
@@ -49,6 +49,7 @@ pub(super) fn findings(
             Finding::new(Finding::NO_REVERT, FindingStatus::Warning, name, message)
         }));
         findings.extend(unverified(assessment, id, migration, context.level));
+        findings.extend(layouts::findings(assessment, id, migration, source, context.level));
     }
     findings.extend(lower_levels(assessment, context.level));
     findings.extend(StateKind::ALL.iter().filter_map(|kind| match kind.treatment() {

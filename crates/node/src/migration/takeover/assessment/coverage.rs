@@ -25,9 +25,19 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
     findings.extend(source.streams.iter().filter_map(|record| stream(assessment, record)));
     let Assessment { catalog, plan, .. } = assessment;
     let can_accept = catalog.has(Feature::Remainders);
+    let is_revert = match catalog.takeover() {
+        Some((_, takeover)) => takeover.is_reverse(),
+        None => (catalog.cluster.service.successor()).is_some_and(|fence| fence.to == plan.cluster),
+    };
     for counts in &source.remainders {
         let shape_of = |table: &str| catalog.shape_for_remainders(plan.cluster, &counts.application, table);
-        findings.extend(remainders(counts, &shape_of, can_accept));
+        findings.extend(remainders(counts, &shape_of, can_accept).map(|mut finding| {
+            // Writes after a cutover between two layouts displace values, which must not prevent its revert.
+            if is_revert && counts.count == counts.displaced {
+                finding.status = FindingStatus::Warning;
+            }
+            finding
+        }));
         findings.extend(unconverted(counts).map(|mut finding| {
             if can_accept && assessment.excludes(&finding.name) {
                 finding.status = FindingStatus::Accepted;
@@ -148,14 +158,14 @@ fn remainders(counts: &RemainderCounts, shape_of: ShapeOf<'_>, can_accept: bool)
         format!("reverted or displaced values of table {table} stay behind, because {reason} (remainders: {count})");
     let finding = if can_accept {
         Finding::new(
-            "remainders",
+            Finding::REMAINDERS,
             FindingStatus::Loss,
             format!("{table}:remainders"),
             message,
         )
     } else {
         let message = format!("{message}: purge them, or raise the destination's level");
-        Finding::new("remainders", FindingStatus::Blocked, "", message)
+        Finding::new(Finding::REMAINDERS, FindingStatus::Blocked, "", message)
     };
     Some(finding.with_count(count))
 }

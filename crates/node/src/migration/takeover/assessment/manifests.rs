@@ -90,7 +90,7 @@ fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> O
         );
         (FindingStatus::Blocked, message)
     };
-    Some(Finding::new("earlier_version", status, name, message))
+    Some(Finding::new(Finding::EARLIER_VERSION, status, name, message))
 }
 
 fn has_table(source: &VersionInfo, name: &str) -> bool {

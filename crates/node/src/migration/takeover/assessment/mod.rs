@@ -5,6 +5,7 @@
 mod advice;
 mod coverage;
 mod inventory;
+mod layouts;
 mod manifests;
 mod readiness;
 mod rows;

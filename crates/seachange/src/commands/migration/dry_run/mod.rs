@@ -17,20 +17,23 @@ use crate::cli::exit::CliError;
 use crate::cli::output;
 
 /// Prints the findings for the cluster that would take over, and fails if it would refuse. `source` is awaited only if
-/// that cluster has no dry run.
+/// that cluster has no dry run. `warnings` are added unless that cluster reports them itself.
 pub(super) async fn run(
     destination: &Admin,
     source: impl Future<Output = anyhow::Result<Admin>>,
     request: &TakeoverRequest,
+    mut warnings: Vec<TakeoverFinding>,
     cluster: &ClusterFlags,
 ) -> anyhow::Result<()> {
-    let dry_run = match fetch(destination, request).await? {
+    let mut dry_run = match fetch(destination, request).await? {
         Some(dry_run) => dry_run,
         None => assess(
             &Inventory::fetch(&source.await?, destination).await?,
             &request.leave_behind,
         ),
     };
+    warnings.retain(|new| (dry_run.findings.iter()).all(|known| (&known.code, &known.name) != (&new.code, &new.name)));
+    dry_run.findings.extend(warnings);
     if cluster.json {
         output::json(&dry_run)?;
     } else {
