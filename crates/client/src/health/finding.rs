@@ -85,7 +85,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
 
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
-const UNREADABLE_REMEDY: &str = "see the rows with `seachange app show APP`, then repair them and run `seachange app convert APP --resume` \
+const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
      (level 4), or finalize a version that can convert them";
 
 /// Returns the remedy for a code, as a clause that can follow the cause after a colon. `APP` is a placeholder for the

@@ -121,6 +121,7 @@ pub(crate) async fn finalize(
     preview
         .warnings
         .extend(displacement_warnings(&catalog, &upgrade.application));
+    preview.warnings.extend(unreadable_warnings(&catalog, upgrade));
     let mut tables = examined_tables(&catalog, upgrade).split_off(&position.table);
     let Some((table, name)) = tables.pop_first() else {
         return Ok(Json(preview));
@@ -145,6 +146,22 @@ pub(crate) async fn finalize(
         None => preview.next_table.clone(),
     };
     Ok(Json(preview))
+}
+
+/// Describes the rows that the background checks have found, and the checks that have not finished.
+fn unreadable_warnings<'a>(catalog: &'a Catalog, upgrade: &'a Upgrade) -> impl Iterator<Item = String> {
+    let (name, version) = (&upgrade.application, upgrade.to);
+    let is_paused = catalog.indexes.get(name).is_some_and(|it| it.paused);
+    let unchecked = catalog.unchecked_tables(name).map(move |check| {
+        let state = if is_paused { "is paused" } else { "has not finished" };
+        let table = &check.table;
+        format!("the check that version {version} can read the rows of table {table} {state}")
+    });
+    let unreadable = catalog.unreadable_tables(name).map(move |check| {
+        let (count, table) = (check.failed, &check.table);
+        format!("version {version} cannot read {count} of the rows in table {table} (seachange app convert {name})")
+    });
+    unreadable.chain(unchecked)
 }
 
 /// Describes the values of reverted versions that finalizing the application's moves would displace.

@@ -40,16 +40,28 @@ fn waiting_changes(api: &Api, catalog: &Catalog) -> Vec<NodeProblem> {
         .collect()
 }
 
-/// Returns a notice for each table whose conversion to its active shape has failed for some rows. It quotes no row,
-/// because the caller may not be allowed to read the table.
+/// Returns a notice for each table in which a background check or a conversion has found unreadable rows. It quotes no
+/// row, because the caller may not be allowed to read the table.
 fn unreadable_rows(catalog: &Catalog) -> Vec<NodeProblem> {
     let mut notices = Vec::new();
+    for name in catalog
+        .background_checks
+        .keys()
+        .filter(|name| catalog.serves_application(name))
+    {
+        notices.extend(catalog.unreadable_tables(name).map(|check| {
+            let (count, table) = (check.failed, &check.table);
+            let cause = format!("the active version of {name} cannot read {count} of the rows in table {table}");
+            NodeProblem::new(HealthCode::RowsUnreadable, cause)
+        }));
+    }
     let all = catalog.conversions.iter();
     for (application, conversions) in all.filter(|(name, _)| catalog.serves_application(name)) {
         let active = catalog.active_version(application);
         for (table, conversion) in conversions {
             let spec = active.and_then(|version| version.manifest.table(table));
-            if conversion.failed > 0 && spec.is_some_and(|spec| spec.shape == conversion.to) {
+            let is_reported = catalog.unreadable_tables(application).any(|it| it.table == *table);
+            if conversion.failed > 0 && !is_reported && spec.is_some_and(|spec| spec.shape == conversion.to) {
                 let cause = format!(
                     "{} of the rows in table {table} of {application} could not be converted to shape {}",
                     conversion.failed, conversion.to.0

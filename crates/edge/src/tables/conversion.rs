@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use client::wire::{ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
-use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, Unconverted};
+use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, RowViolation, Unconverted};
 
 use crate::codes::ApiError;
 use crate::http::error_sets::ControlProblems;
@@ -34,14 +34,32 @@ pub(crate) async fn control(
         .await
 }
 
-/// Returns the progress of an application's conversions, ordered by table.
+/// Returns the progress of an application's conversions, ordered by table. The rows that a background check has found
+/// count as failed, even in a table without a conversion.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<ConversionRecord> {
-    let conversions = catalog.conversions.get(application);
-    conversions
-        .into_iter()
-        .flatten()
-        .map(|(table, conversion)| record(table, conversion))
-        .collect()
+    let mut conversions = catalog.conversions.get(application).cloned().unwrap_or_default();
+    let checks = catalog.background_checks.get(application);
+    let change = checks.and_then(|checks| catalog.changes.get(&checks.change));
+    let since = change.and_then(|it| it.history.last()).map(|event| event.time);
+    let (indexes, since) = (catalog.indexes.get(application), since.unwrap_or_default());
+    for check in catalog.unreadable_tables(application) {
+        let conversion = conversions.entry(check.table.clone()).or_insert_with(|| Conversion {
+            to: check.shape,
+            reached: check.reached.clone(),
+            examined: check.scanned,
+            converted: 0,
+            failed: 0,
+            samples: Vec::new(),
+            since,
+            done: check.done.then_some(since),
+            paused: indexes.is_some_and(|it| it.paused),
+            rate: indexes.map_or(0, |it| it.rate),
+        });
+        let samples = check.samples.iter().cloned();
+        let samples = samples.map(|RowViolation { key, reason, .. }| Unconverted { key, reason });
+        (conversion.failed, conversion.samples) = (check.failed, samples.collect());
+    }
+    conversions.iter().map(|(table, it)| record(table, it)).collect()
 }
 
 /// Returns each node's result of verifying the stored rows for a change.

@@ -66,6 +66,7 @@ pub(crate) fn force(
     application.reversible = None;
     let table_next = catalog.table_next;
     activate(catalog, &name, index, to);
+    crate::tables::checks::background::end_all(catalog, &name);
     indexes::settle(catalog, &name, TimeMs(0), table_next);
     check_readable(catalog, &name, &stored)?;
     Ok(refusals)

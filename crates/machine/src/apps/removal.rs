@@ -49,6 +49,7 @@ impl Machine {
             version,
             reason,
         };
+        crate::tables::checks::background::end_all(catalog, &name);
         catalog.removed.insert(name, removed);
         Decision::Done { index }
     }

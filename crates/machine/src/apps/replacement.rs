@@ -8,7 +8,7 @@ use super::preconditions::{active_manifest, change_running};
 use super::{gc, steps};
 use crate::change::lifecycle;
 use crate::tables::remainders::stores;
-use crate::tables::{indexes, moves};
+use crate::tables::{checks, indexes, moves};
 use crate::{
     Catalog, ChangeEventKind, ChangeId, Decision, Feature, Index, PlanApplication, Safeguards, Stage, StoredMove,
     TableMove, TimeMs, refused,
@@ -124,6 +124,7 @@ pub(super) fn switch(
     }
     moves::replace_version(catalog, name, to);
     stores::open_shapes(catalog, name);
+    checks::background::after_switch(catalog, id, indexes::NONE_EMPTY);
     indexes::settle(catalog, name, time, indexes::NONE_EMPTY);
     rescan_reshaped(catalog, open, time);
     let from_index = index.next();

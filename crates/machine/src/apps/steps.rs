@@ -87,6 +87,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     if ends_here {
         applied::record_final(catalog, name, *to);
     }
+    checks::background::after_switch(catalog, id, table_next);
     indexes::settle(catalog, name, time, table_next);
     if ends_here {
         stores::close_shapes(catalog, &upgrade_of(catalog, id)?);
@@ -222,6 +223,7 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     }
     applied::record_revert(catalog, &name);
     conversion::restart_after_revert(catalog, time, &name, reverted);
+    checks::background::after_revert(catalog, &name, id, reverted);
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
     Ok(ChangeEventKind::Reverted {
         to: from,

@@ -234,6 +234,7 @@ fields!(Catalog {
     remainders: [Remainders],
     recorded_moves: [Changes],
     row_checks: [Changes],
+    background_checks: [Changes],
     scan_ends: [Changes],
 });
 

@@ -126,7 +126,8 @@ impl Catalog {
         let mut running = BTreeSet::new();
         let indexes = self.indexes.values().flat_map(|indexes| &indexes.stored);
         running.extend(indexes.filter(|(_, it)| it.done.is_none()).map(|(id, _)| (*id, 0)));
-        let checks = self.row_checks.values().flat_map(|checks| &checks.tables);
+        let checks = self.row_checks.values().chain(self.background_checks.values());
+        let checks = checks.flat_map(|checks| &checks.tables);
         running.extend(checks.filter(|(_, it)| !it.done).map(|(id, _)| (*id, 0)));
         for moving in self.moves.values().filter_map(|moves| moves.running.as_ref()) {
             let moves = moving.moves.iter().zip(0..).filter(|(it, _)| it.done.is_none());

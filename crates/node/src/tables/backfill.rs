@@ -61,8 +61,9 @@ pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>, metrics: Ar
 /// Returns the next batch. Work that blocks a change has priority.
 fn next(catalog: &Catalog) -> Option<Batch> {
     move_rows(catalog)
-        .or_else(|| fill(catalog))
+        .or_else(|| fills(catalog).find(|batch| batch.is_awaited))
         .or_else(|| convert(catalog))
+        .or_else(|| fills(catalog).next())
         .or_else(|| drop_index(catalog))
 }
 
@@ -85,14 +86,17 @@ fn move_rows(catalog: &Catalog) -> Option<Batch> {
     })
 }
 
-fn fill(catalog: &Catalog) -> Option<Batch> {
-    catalog.indexes.iter().find_map(|(application, indexes)| {
+fn fills(catalog: &Catalog) -> impl Iterator<Item = Batch> {
+    catalog.indexes.iter().filter_map(|(application, indexes)| {
         let (rows, rate) = (rows_per_batch(indexes.rate), indexes.rate);
+        let fill = next_fill(catalog, application, rows)?;
+        let background = catalog.background_checks.get(application);
+        let is_awaited = background.is_none_or(|checks| !checks.tables.contains_key(&fill.index));
         Some(Batch {
-            body: Body::FillIndex(next_fill(catalog, application, rows)?),
+            body: Body::FillIndex(fill),
             rows,
             rate,
-            is_awaited: true,
+            is_awaited,
         })
     })
 }

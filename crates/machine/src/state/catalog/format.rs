@@ -110,6 +110,7 @@ const PARTS: &[Part] = &[
     contract_field!(row_schemas),
     field!(row_checks),
     field!(scan_ends),
+    field!(background_checks),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

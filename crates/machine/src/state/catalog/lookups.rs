@@ -4,8 +4,8 @@ use super::{ApplicationVersion, Catalog};
 use crate::security::model::access::DOCUMENTS_ABOUT;
 use crate::tables::model::remainders::Store;
 use crate::{
-    Action, Caller, Contract, DOCUMENTS, Feature, Right, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM, TableId,
-    Version,
+    Action, Caller, Contract, DOCUMENTS, Feature, Right, RowChecks, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM,
+    TableId, Version,
 };
 
 impl Catalog {
@@ -142,6 +142,12 @@ impl Catalog {
         application.versions.get(&self.upgrade(change)?.to)
     }
 
+    /// Returns the row checks of an application's upcoming change, and then its background checks.
+    pub(crate) fn checks_of(&self, name: &str) -> impl Iterator<Item = &RowChecks> + use<'_> {
+        let upcoming = self.row_checks.get(name).into_iter();
+        upcoming.chain(self.background_checks.get(name))
+    }
+
     /// Returns the upcoming version for which rows are checked. Any command that writes may call its `migrate`.
     pub(crate) fn checked_for(&self, name: &str) -> Option<&ApplicationVersion> {
         let to = self.row_checks.get(name)?.to;
@@ -152,7 +158,7 @@ impl Catalog {
     pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
         let indexes = self.indexes.get(name).into_iter();
         let indexes = indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped));
-        let checks = self.row_checks.get(name).into_iter().flat_map(|it| it.tables.keys());
+        let checks = self.checks_of(name).flat_map(|it| it.tables.keys());
         indexes.chain(checks).copied()
     }
 

@@ -99,6 +99,8 @@ pub struct Catalog {
     pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
     /// The row checks of upcoming changes, by application. Such an application also has an entry in `indexes`.
     pub row_checks: Section<BTreeMap<String, crate::RowChecks>>,
+    /// The checks for rows that active versions cannot read, by application. They also require an entry in `indexes`.
+    pub background_checks: Section<BTreeMap<String, crate::RowChecks>>,
     /// The last key of each running background scan. A move is identified by its table of links and its number. An index,
     /// a check or a conversion is identified by the table that it writes, and zero.
     pub scan_ends: Section<BTreeMap<(TableId, u64), bytes::Bytes>>,

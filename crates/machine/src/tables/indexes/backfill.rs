@@ -7,7 +7,7 @@ use crate::command::run::replace_row;
 use crate::log::codec::Codec;
 use crate::state::effects::Effects;
 use crate::state::machine::{Machine, World};
-use crate::tables::checks::next_check;
+use crate::tables::checks::{background, next_check};
 use crate::tables::model::timers::next_due;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, DropIndex, Feature, FillIndex, Index, Indexes, Misuse, PendingIndex,
@@ -94,11 +94,10 @@ impl Machine {
         let name = &fill.application;
         let catalog = self.catalog.clone();
         let due = next_fill(&catalog, name, fill.rows).filter(|due| due == fill);
-        let check = due
-            .as_ref()
-            .and_then(|due| catalog.row_checks.get(name)?.tables.get(&due.index));
-        if let Some((tables, check)) = Tables::of(&catalog, name).zip(check) {
-            return self.check_rows(index, fill, (&tables, check), world);
+        let mut checks = catalog.checks_of(name).filter(|_| due.is_some());
+        let check = checks.find_map(|checks| Some((checks, checks.tables.get(&fill.index)?)));
+        if let Some((tables, (checks, check))) = Tables::of(&catalog, name).zip(check) {
+            return self.check_rows(index, fill, (&tables, checks, check), world);
         }
         let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
         let nothing = BTreeMap::new();
@@ -196,6 +195,9 @@ impl Machine {
                 }
             } else if let Some(check) = self.catalog_mut().row_check_mut(id) {
                 delta.apply_to(&mut 0, &mut check.failed, &mut check.samples);
+                if check.done && check.failed == 0 {
+                    background::end_passed(self.catalog_mut(), name);
+                }
             }
         }
     }
@@ -236,13 +238,12 @@ impl Machine {
             let catalog = self.catalog_mut();
             catalog.written.remove(id);
             catalog.expiring.remove(id);
-            let indexes = &mut catalog.indexes;
-            if let Some(indexes) = indexes.get_mut(application) {
+            if let Some(indexes) = catalog.indexes.get_mut(application) {
                 indexes.dropped.remove(id);
             }
-            indexes.retain(|name, indexes| {
-                !indexes.stored.is_empty() || !indexes.dropped.is_empty() || catalog.row_checks.contains_key(name)
-            });
+            for name in catalog.indexes.keys().cloned().collect::<Vec<_>>() {
+                catalog.remove_idle_indexes(&name);
+            }
             self.remove_idle_stores(application, &*world.txn)?;
         }
         Ok(Decision::Done { index })

@@ -81,7 +81,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     }
     settled.dropped.extend(before.into_keys());
     catalog.table_next = table_next;
-    if settled.stored.is_empty() && settled.dropped.is_empty() && !catalog.row_checks.contains_key(name) {
+    if settled.stored.is_empty() && settled.dropped.is_empty() && catalog.checks_of(name).next().is_none() {
         catalog.indexes.remove(name);
     } else {
         catalog.indexes.insert(name.to_owned(), settled);

@@ -10,7 +10,7 @@ use crate::{ChangeId, RowViolation, Shape, TableId, Version, record};
 /// The number of rows that a blocker names.
 const NAMED_ROWS_MAX: usize = 5;
 
-/// The row checks of an application's upcoming change.
+/// The row checks of an application's upcoming change, or its background checks, whose versions are both the active one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChecks {
     pub change: ChangeId,
@@ -39,7 +39,7 @@ pub struct RowCheck {
     /// The last key that was scanned.
     pub reached: Bytes,
     pub scanned: u64,
-    /// Whether the scan has finished. Writes are checked until the switch.
+    /// Whether the scan has finished. Writes are still checked afterwards.
     pub done: bool,
     /// Whether an operator has accepted the table's failed rows, including later ones.
     pub approved: bool,

@@ -56,7 +56,13 @@ impl ConvertArguments {
         for index in app.indexes.iter().filter(|index| index.done_ms.is_none()) {
             output::line(describe_index_build(index))?;
         }
-        let pending = pending_conversions(&app);
+        let mut pending = pending_conversions(&app);
+        if let Some(change) = app.change {
+            // The blockers are optional here, so ignore a caller who may not see them.
+            let blockers = admin.change(change).await.map(|it| it.blockers).unwrap_or_default();
+            let checks = blockers.iter().filter(|it| it.code == "checked_rows");
+            pending.extend(checks.map(|it| output::one_line(&it.what).to_string()));
+        }
         if app.conversions.is_empty() && pending.is_empty() && app.moves.is_empty() {
             return output::line(format!("No rows of {} need to be converted.", self.app));
         }

@@ -78,16 +78,9 @@ fn approval_accepts_only_reported_tables() {
     assert_eq!(failures(&mut shop).0, 1);
     shop.step(Step::Approve);
     shop.step(Step::Switch);
-    shop.settle();
-    assert_eq!(
-        shop.run
-            .rows
-            .rows
-            .keys()
-            .filter(|(_, key)| key == b"unreadable")
-            .count(),
-        1
-    );
+    shop.revert();
+    let keys = shop.run.rows.rows.keys();
+    assert_eq!(keys.filter(|(_, key)| key == b"unreadable").count(), 1);
     assert_eq!(shop.run.machine.digest().rows, shop.run.summed());
 }
 
@@ -306,4 +299,73 @@ fn own_validator_checks_rows() {
     assert_eq!(failures(&mut shop), (1, "b".into()));
     shop.put("items", "b", json!({}));
     shop.step(Step::Switch);
+}
+
+/// Returns the number of rows that the background checks have found, once they have scanned their tables.
+fn unreadable(shop: &mut Shop) -> u64 {
+    shop.settle();
+    shop.catalog().unreadable_tables("notes").map(|it| it.failed).sum()
+}
+
+#[test]
+fn approved_rows_are_reported_until_repaired() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.write(json!([["items", "a", {}], ["items", "b", {}], ["items", "c", {"n": 1}]]));
+    let same = Layout::new(&[table("items", 1, &[])], &[]);
+    plan_with_schema(&mut shop, &same, NUMBERED);
+    assert_eq!(failures(&mut shop).0, 2);
+    shop.step(Step::Approve);
+    shop.step(Step::Switch);
+    assert_eq!(shop.catalog().unreadable_tables("notes").count(), 1);
+    shop.put("items", "a", json!({"n": 1}));
+    shop.step(Step::Finalize);
+    assert_eq!(unreadable(&mut shop), 1);
+    // The next version has the same schema, so its upgrade checks nothing.
+    plan_with_schema(&mut shop, &same, NUMBERED);
+    assert_eq!(unreadable(&mut shop), 1);
+    shop.step(Step::Switch);
+    assert_eq!(unreadable(&mut shop), 1);
+    shop.put("items", "b", Value::Null);
+    assert_eq!(unreadable(&mut shop), 0);
+    assert!(shop.catalog().background_checks.is_empty() && shop.catalog().indexes.is_empty());
+}
+
+#[test]
+fn skipped_scan_runs_after_the_switch() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "a", json!({"bad": 2}));
+    shop.plan(&Layout {
+        skip_scan: true,
+        ..reshaped()
+    });
+    shop.step(Step::Switch);
+    assert_eq!(unreadable(&mut shop), 1);
+    shop.step(Step::Revert);
+    assert_eq!(unreadable(&mut shop), 0);
+}
+
+#[test]
+fn revert_reports_rows_of_unknown_schemas() {
+    let mut shop = shop_at(LEVEL_MAX);
+    let same = Layout::new(&[table("items", 1, &[])], &[]);
+    plan_with_schema(&mut shop, &same, NUMBERED);
+    shop.step(Step::Switch);
+    shop.step(Step::Finalize);
+    shop.upgrade(&same);
+    shop.put("items", "a", json!({"n": "one"}));
+    shop.step(Step::Revert);
+    assert_eq!(unreadable(&mut shop), 1);
+}
+
+#[test]
+fn repair_restarts_the_failed_conversion() {
+    let mut shop = shop_at(LEVEL_MAX);
+    shop.put("items", "a", json!({"bad": 2}));
+    let mut layout = reshaped();
+    (layout.skip_scan, layout.finalize) = (true, true);
+    shop.upgrade(&layout);
+    let failed = |shop: &mut Shop| (unreadable(shop), shop.catalog().conversions["notes"]["items"].failed);
+    assert_eq!(failed(&mut shop), (1, 1));
+    shop.put("items", "a", json!({"n": 1}));
+    assert_eq!(failed(&mut shop), (0, 0));
 }

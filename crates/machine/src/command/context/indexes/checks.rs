@@ -1,36 +1,62 @@
-//! Checks that the upcoming version can read a row.
+//! Checks that the upcoming or the active version can read a row.
 
 use bytes::Bytes;
 
 use crate::command::context::{CommandContext, RowId};
 use crate::outcome::failure::ConversionFailure;
 use crate::tables::model::json;
-use crate::{ApplicationVersion, Cause, Failure, Misuse, Row, RowCheck, RowViolation, Stop, TableId, Unconverted};
+use crate::{
+    ApplicationVersion, Cause, Failure, Misuse, Row, RowCheck, RowViolation, Stop, TableId, Unconverted, Version,
+};
+
+/// A check, with the id of the table that stores the keys of its failed rows.
+type Check<'c> = (TableId, &'c RowCheck);
 
 impl<'a> CommandContext<'a> {
-    /// Returns a table's check and its id. Trial runs of other versions are not checked.
-    pub(super) fn row_check(&self, table: TableId) -> Option<(TableId, &'a RowCheck)> {
-        let tables = self.tables;
-        let checks = tables.catalog.row_checks.get(self.application())?;
-        let (id, check) = checks.tables.iter().find(|(_, check)| check.rows_of == table)?;
-        (checks.from == tables.version.manifest.version).then_some((*id, check))
+    /// Returns a table's checks, each with its id and the version that must be able to read the rows. Trial runs of other
+    /// versions are not checked.
+    pub(super) fn row_checks(&self, table: TableId) -> impl Iterator<Item = (Check<'a>, Version)> + use<'a> {
+        let manifest = &self.tables.version.manifest;
+        let own = self.tables.catalog.checks_of(&manifest.application);
+        own.filter(|checks| checks.from == manifest.version)
+            .filter_map(move |checks| {
+                let (id, check) = checks.tables.iter().find(|(_, check)| check.rows_of == table)?;
+                Some(((*id, check), checks.to))
+            })
     }
 
-    /// Records whether the upcoming version can read a row, if its table is checked. `replacement` is a row that is about
-    /// to replace the current one. The record does not count towards the command's size limit.
+    /// Updates a table's checks after a write. `replacement` is a row that is about to replace the current one. A
+    /// background check examines only the rows that have failed, because its reader is the writer.
     pub(crate) fn check_readable(&mut self, table: TableId, key: &[u8], replacement: Option<&Row>) -> Result<(), Stop> {
-        let Some((id, check)) = self.row_check(table) else {
-            return Ok(());
-        };
-        let reason = match self.schema_violation(check, key, replacement) {
+        for (check, reader) in self.row_checks(table) {
+            if reader != self.tables.version.manifest.version || self.has_failed(check.0, key)? {
+                self.update_check(check, reader, key, replacement)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_failed(&self, check: TableId, key: &[u8]) -> Result<bool, Stop> {
+        Ok(match self.effects.writes.get(check, key) {
+            Some(marker) => marker.is_some(),
+            None => self.state.get(check, key)?.is_some(),
+        })
+    }
+
+    /// Records whether `reader` can read a row. The record does not count towards the command's size limit.
+    pub(crate) fn update_check(
+        &mut self,
+        (id, check): Check<'_>,
+        reader: Version,
+        key: &[u8],
+        replacement: Option<&Row>,
+    ) -> Result<(), Stop> {
+        let reason = match self.schema_violation(check, reader, key, replacement) {
             Ok(reason) => reason,
             Err(Misuse::Failed(failure)) => Some(failure.to_string()),
             Err(Misuse::Stop(stop)) => return Err(stop),
         };
-        let had_failed = match self.effects.writes.get(id, key) {
-            Some(marker) => marker.is_some(),
-            None => self.state.get(id, key)?.is_some(),
-        };
+        let had_failed = self.has_failed(id, key)?;
         if !had_failed && reason.is_none() {
             return Ok(());
         }
@@ -51,19 +77,17 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Describes how a row violates the upcoming version's schema, if it does. Fails if it cannot be converted.
+    /// Describes how a row violates a version's schema, if it does. Fails if it cannot be converted.
     fn schema_violation(
         &mut self,
         check: &RowCheck,
+        reader: Version,
         key: &[u8],
         replacement: Option<&Row>,
     ) -> Result<Option<String>, Misuse> {
         let catalog = self.tables.catalog;
         let current = self.row(check.rows_of, key)?;
-        let Some((row, reader)) = replacement
-            .or(current.as_ref())
-            .zip(catalog.checked_for(self.application()))
-        else {
+        let Some((row, reader)) = replacement.or(current.as_ref()).zip(self.tables.other_version(reader)) else {
             return Ok(None);
         };
         if self.is_expired(check.rows_of, key)? {

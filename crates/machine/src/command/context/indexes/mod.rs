@@ -79,7 +79,7 @@ impl<'a> CommandContext<'a> {
         if self
             .tables
             .indexes()
-            .is_some_and(|indexes| indexes.has_index_on(table) || self.row_check(table).is_some())
+            .is_some_and(|indexes| indexes.has_index_on(table) || self.row_checks(table).next().is_some())
         {
             let indexing = self.indexing.get_or_insert_default();
             indexing.written.push((table, Bytes::copy_from_slice(key)));

@@ -167,7 +167,7 @@ pub(super) async fn dry_run_revert(arguments: StepArguments, environment: Enviro
 fn conclude(has_warnings: bool) -> anyhow::Result<()> {
     if has_warnings {
         let remedy = "To proceed anyway, run the command without --dry-run.";
-        return Err(CliError::new(Exit::Warnings, "the step would be accepted, but can lose data", remedy).into());
+        return Err(CliError::new(Exit::Warnings, "the step would be accepted, but has warnings", remedy).into());
     }
     Ok(())
 }

@@ -3,18 +3,20 @@
 //! A check works like a pending index that lists only the failed rows. [`FillIndex`] entries scan the stored rows, with
 //! the rate and the pause of the application's indexes, and each command checks the rows that it writes.
 
+pub(crate) mod background;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::batch::{Prefetched, RowBatch, next_rows};
 use crate::command::context::{CommandContext, Tables};
 use crate::log::codec::Codec;
 use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
+use crate::tables::batch::{Prefetched, RowBatch, next_rows};
 use crate::{
-    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, PendingCheck, RowCheck, RowChecks, RowSchema,
-    Stage, Stop, TableId, Version, limits,
+    BlockerKind, Catalog, ChangeId, Decision, Feature, FillIndex, Index, Indexes, PendingCheck, RowCheck, RowChecks,
+    RowSchema, Stage, Stop, TableId, Version, limits,
 };
 
 /// Returns whether the operator has disabled the row checks of a change.
@@ -35,16 +37,35 @@ pub(super) fn settle(catalog: &mut Catalog, name: &str, empty: TableId) {
         return;
     }
     for (id, check) in catalog.row_checks.remove(name).into_iter().flat_map(|it| it.tables) {
-        catalog.written.remove(&id);
-        if check.failed > 0 {
-            catalog.indexes.entry(name.to_owned()).or_default().dropped.insert(id);
-        }
+        forget(catalog, name, id, &check);
     }
     if let Some(checks) = due.and_then(|change| plan(catalog, change, empty))
         && let Some(last) = checks.tables.keys().next_back()
     {
         catalog.table_next = TableId(last.0 + 1);
         catalog.row_checks.insert(name.to_owned(), checks);
+    }
+}
+
+/// Has the keys of an ended check's failed rows deleted in the background.
+fn forget(catalog: &mut Catalog, name: &str, id: TableId, check: &RowCheck) {
+    catalog.written.remove(&id);
+    if check.failed > 0 {
+        catalog.indexes.entry(name.to_owned()).or_default().dropped.insert(id);
+    }
+}
+
+fn new_check(table: &TableSpec, rows_of: TableId) -> RowCheck {
+    RowCheck {
+        table: table.name.clone(),
+        rows_of,
+        shape: table.shape,
+        reached: Bytes::new(),
+        scanned: 0,
+        done: false,
+        approved: false,
+        failed: 0,
+        samples: Vec::new(),
     }
 }
 
@@ -66,15 +87,8 @@ fn plan(catalog: &Catalog, change: ChangeId, empty: TableId) -> Option<RowChecks
     let checks = checked.filter_map(|table| {
         let rows_of = catalog.table_of(name, to, &table.name)?;
         Some(RowCheck {
-            table: table.name.clone(),
-            rows_of,
-            shape: table.shape,
-            reached: Bytes::new(),
-            scanned: 0,
             done: rows_of >= empty,
-            approved: false,
-            failed: 0,
-            samples: Vec::new(),
+            ..new_check(table, rows_of)
         })
     });
     let tables: BTreeMap<_, _> = (catalog.table_next.0..).map(TableId).zip(checks).collect();
@@ -120,12 +134,8 @@ fn has_failed(catalog: &Catalog, name: &str, check: &RowCheck) -> bool {
 /// Returns the next batch of a check that has rows left to scan, or whose sampled rows have all been repaired.
 pub(super) fn next_check(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
     let is_due = |check: &RowCheck| !check.done || (check.samples.is_empty() && has_failed(catalog, name, check));
-    let (id, check) = catalog
-        .row_checks
-        .get(name)?
-        .tables
-        .iter()
-        .find(|(_, check)| is_due(check))?;
+    let mut checks = catalog.checks_of(name).flat_map(|checks| &checks.tables);
+    let (id, check) = checks.find(|(_, check)| is_due(check))?;
     Some(FillIndex {
         application: name.to_owned(),
         index: *id,
@@ -174,9 +184,16 @@ pub(crate) fn failed(catalog: &Catalog, change: ChangeId) -> Vec<TableId> {
 
 impl Catalog {
     pub(crate) fn row_check_mut(&mut self, id: TableId) -> Option<&mut RowCheck> {
-        self.row_checks
-            .values_mut()
-            .find_map(|checks| checks.tables.get_mut(&id))
+        let mut all = self.row_checks.values_mut().chain(self.background_checks.values_mut());
+        all.find_map(|checks| checks.tables.get_mut(&id))
+    }
+
+    /// Removes an application's entry in `indexes` if it has no index, no check and nothing to delete.
+    pub(crate) fn remove_idle_indexes(&mut self, name: &str) {
+        let is_idle = |indexes: &Indexes| indexes.stored.is_empty() && indexes.dropped.is_empty();
+        if self.indexes.get(name).is_some_and(is_idle) && self.checks_of(name).next().is_none() {
+            self.indexes.remove(name);
+        }
     }
 }
 
@@ -186,7 +203,7 @@ impl Machine {
         &mut self,
         index: Index,
         fill: &FillIndex,
-        (tables, check): (&Tables<'_>, &RowCheck),
+        (tables, checks, check): (&Tables<'_>, &RowChecks, &RowCheck),
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let (found, resampled) = if check.done {
@@ -206,7 +223,7 @@ impl Machine {
         let time = self.position.time;
         let mut context = CommandContext::writing(tables, &state, world.converter, time, index, (index.0, 0));
         for (key, _) in found.rows.iter().chain(&resampled) {
-            context.check_readable(check.rows_of, key, None)?;
+            context.update_check((fill.index, check), checks.to, key, None)?;
         }
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
@@ -222,6 +239,7 @@ impl Machine {
             compared.samples.clear();
             self.position.digest.chain(&compared.to_bytes());
         }
+        background::end_passed(self.catalog_mut(), &fill.application);
         self.catalog_mut().forget_ended_scans();
         Ok(Decision::Done { index })
     }
