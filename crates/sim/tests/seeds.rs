@@ -24,7 +24,7 @@ fn fixed_seeds_pass() {
 }
 
 /// Seeds of the migration suite that together perform every step, and so use every mapping.
-const MIGRATION_SEEDS: [u64; 4] = [11, 14, 111, 158];
+const MIGRATION_SEEDS: [u64; 5] = [11, 12, 14, 111, 158];
 
 #[test]
 #[ignore = "slow"]

@@ -24,7 +24,7 @@ pub fn plan(seed: u64) -> Script {
     let fault_per_mille = [300, 600, 900][plan.rng.index(3)];
     let mut clocks = Clocks::draw(seed, nodes, second_nodes);
     statements.extend(clocks.iter().flat_map(Clocks::set_all));
-    for step in plan.draw_steps(draw_mapping(seed), has_tickets(seed)) {
+    for step in plan.draw_steps(draw_mapping(seed), draw_tickets(seed)) {
         statements.push(Statement::Wait(plan.rng.between(100, 1500) * MILLISECOND));
         statements.push(Statement::Now(Action::Step(step)));
         let tolerates_faults = !matches!(
@@ -32,6 +32,7 @@ pub fn plan(seed: u64) -> Script {
             MigrationStep::InstallNext
                 | MigrationStep::InstallShop(_)
                 | MigrationStep::RevertTickets
+                | MigrationStep::InstallNextTickets
                 | MigrationStep::Diverge
         );
         if let Some(clocks) = clocks.as_mut().filter(|_| tolerates_faults) {
@@ -69,17 +70,21 @@ fn draw_mapping(seed: u64) -> Option<MigrationMapping> {
     rng.flip().then(|| all[rng.index(all.len())])
 }
 
-/// Returns whether a plan migrates the remainders of the application `tickets`, as a quarter of the plans do.
-fn has_tickets(seed: u64) -> bool {
-    Rng::new(seed, "tickets").per_mille(250)
+/// Draws the step that installs the application `tickets`, which half of the plans have.
+fn draw_tickets(seed: u64) -> Option<MigrationStep> {
+    let mut rng = Rng::new(seed, "tickets");
+    if rng.per_mille(250) {
+        return Some(MigrationStep::RevertTickets);
+    }
+    rng.per_mille(333).then_some(MigrationStep::InstallNextTickets)
 }
 
 impl Plan {
     /// Draws the steps. Every plan follows, switches, reverts and switches again.
-    fn draw_steps(&mut self, mapping: Option<MigrationMapping>, has_tickets: bool) -> Vec<MigrationStep> {
+    fn draw_steps(&mut self, mapping: Option<MigrationMapping>, tickets: Option<MigrationStep>) -> Vec<MigrationStep> {
         let mut steps = Vec::from_iter(self.rng.per_mille(500).then_some(MigrationStep::InstallNext));
         steps.extend(mapping.map(MigrationStep::InstallShop));
-        steps.extend(has_tickets.then_some(MigrationStep::RevertTickets));
+        steps.extend(tickets);
         let per_mille = [
             (MigrationStep::Copy, 700),
             (MigrationStep::Copy, 200),
@@ -99,7 +104,7 @@ impl Plan {
                 steps.push(MigrationStep::Follow);
             }
         }
-        if has_tickets {
+        if tickets == Some(MigrationStep::RevertTickets) {
             // The upgrade moves a table, which the reverse migration must no longer follow.
             steps.retain(|step| *step != MigrationStep::Finalize);
             steps.extend([MigrationStep::Finalize, MigrationStep::UpgradeTickets]);

@@ -175,7 +175,9 @@ pub fn native_applications(workloads: &[Workload], steps: &[MigrationStep]) -> V
         all.extend(migration::shop_versions());
     }
     all.extend(workloads.contains(&Workload::Calls).then(calls::application));
-    if workloads.contains(&Workload::Reverts) || steps.contains(&MigrationStep::RevertTickets) {
+    let has_tickets =
+        |step: &MigrationStep| matches!(step, MigrationStep::RevertTickets | MigrationStep::InstallNextTickets);
+    if workloads.contains(&Workload::Reverts) || steps.iter().any(has_tickets) {
         all.extend(reverts::versions());
     }
     if workloads.contains(&Workload::Releases) {

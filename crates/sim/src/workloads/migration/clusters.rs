@@ -30,6 +30,8 @@ pub(super) struct Clusters<'c> {
     pub mapping: OnceLock<Mapping>,
     /// Whether `tickets` is installed, and has remainders.
     pub has_tickets: AtomicBool,
+    /// Whether the second cluster runs the next version of `tickets`.
+    pub has_next_tickets: AtomicBool,
 }
 
 impl<'c> Clusters<'c> {
@@ -44,6 +46,7 @@ impl<'c> Clusters<'c> {
             is_following: false.into(),
             mapping: OnceLock::new(),
             has_tickets: false.into(),
+            has_next_tickets: false.into(),
         })
     }
 

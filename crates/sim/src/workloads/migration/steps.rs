@@ -45,6 +45,8 @@ pub enum Step {
     InstallShop(Mapping),
     /// Installs `tickets`, and reverts a lossy upgrade of it in the first cluster. It must precede every copy.
     RevertTickets,
+    /// Installs `tickets` with a lossy next version in the second cluster, in place of [`Step::RevertTickets`].
+    InstallNextTickets,
     /// Copies everything once, without following.
     Copy,
     /// Copies everything, and keeps following. After a revert, it replaces a migration that has lookups.
@@ -65,12 +67,13 @@ pub enum Step {
 
 impl Step {
     /// Every step.
-    pub const ALL: [Step; 13] = [
+    pub const ALL: [Step; 14] = [
         Step::InstallNext,
         Step::InstallShop(Mapping::Filter),
         Step::InstallShop(Mapping::Split),
         Step::InstallShop(Mapping::Lookup),
         Step::RevertTickets,
+        Step::InstallNextTickets,
         Step::Copy,
         Step::Follow,
         Step::TrimJournal,
@@ -90,6 +93,7 @@ impl Step {
             Step::InstallShop(Mapping::Split) => "shop-with-split",
             Step::InstallShop(Mapping::Lookup) => "shop-with-lookup",
             Step::RevertTickets => "revert-tickets",
+            Step::InstallNextTickets => "install-next-tickets",
             Step::Copy => "copy",
             Step::Follow => "follow",
             Step::TrimJournal => "trim-journal",
@@ -151,6 +155,7 @@ impl<'c> Operator<'c> {
             Step::InstallNext => {}
             Step::InstallShop(mapping) => self.install_shop(mapping).await?,
             Step::RevertTickets => self.revert_tickets().await?,
+            Step::InstallNextTickets => self.install_next_tickets().await?,
             Step::Copy => self.copy().await?,
             Step::Follow => self.follow().await?,
             Step::TrimJournal => self.trim_journals().await?,
@@ -182,6 +187,22 @@ impl<'c> Operator<'c> {
         }
         Tickets::new(self.clusters).await?.create_remainders().await?;
         self.clusters.has_tickets.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn install_next_tickets(&self) -> Result<(), Finding> {
+        let (context, first, second) = (self.clusters.context, self.source(), self.target());
+        let packages: [(_, _, &(dyn Fn() -> _ + Sync)); 3] = [
+            (first, TICKETS, &|| tickets::package(1, false)),
+            (second, TRANSFORM, &|| operator::package(TRANSFORM, 2)),
+            (second, TICKETS, &|| tickets::portable_package(2)),
+        ];
+        for (admin, name, package) in packages {
+            context.retry(|| install(admin, name, package)).await;
+        }
+        Tickets::new(self.clusters).await?.create_values().await?;
+        self.clusters.has_tickets.store(true, Ordering::Relaxed);
+        self.clusters.has_next_tickets.store(true, Ordering::Relaxed);
         Ok(())
     }
 

@@ -3,6 +3,8 @@
 //! The application compares its reshaped table and its moved table with a model in every command. The model is a row of
 //! a third table, so it is migrated with them.
 
+use std::sync::atomic::Ordering;
+
 use client::Admin;
 use client::wire::{CommandOutcome, CommandReply, Stage};
 use serde_json::json;
@@ -24,7 +26,12 @@ const GROUPS: [&str; 3] = ["open", "closed", "deleted"];
 /// The number of keys in each group. It exceeds the number of steps, so some values of every group must survive.
 const KEYS: u64 = 14;
 
-const REMAINDERS: &str = "an upgrade after a cutover restores the reverted values";
+const REMAINDERS: &str = "each version reads its own values after a cutover";
+
+fn keys() -> impl Iterator<Item = String> {
+    let group = |group| (0..KEYS).map(move |number| format!("{group}{number}"));
+    GROUPS.into_iter().flat_map(group)
+}
 
 pub(super) struct Tickets<'c> {
     clusters: &'c Clusters<'c>,
@@ -45,22 +52,23 @@ impl<'c> Tickets<'c> {
     /// Upgrades the first cluster, gives every ticket values that the old version cannot represent, and reverts.
     pub async fn create_remainders(&mut self) -> Result<(), Finding> {
         let (context, admin) = (self.clusters.context, &self.clusters.sides[0]);
-        let keys = || {
-            GROUPS
-                .iter()
-                .flat_map(|group| (0..KEYS).map(move |number| format!("{group}{number}")))
-        };
         // The lossy version creates the other half.
         let existing = keys().step_by(2).map(|key| (key, Operation::Increment));
         self.submit(existing.collect()).await?;
         let change = self.upgrade(admin).await?;
-        let values = |key: String| {
-            let detail = Operation::SetDetail(1 + context.below(1000));
-            [(key.clone(), detail), (key, Operation::SetState(State::Held))]
-        };
-        self.submit(keys().flat_map(values).collect()).await?;
+        self.create_values().await?;
         context.retry(|| revert(admin, change)).await;
         Ok(())
+    }
+
+    /// Gives every ticket values that only the active version can represent.
+    pub async fn create_values(&mut self) -> Result<(), Finding> {
+        let values = |key: String| {
+            let detail = Operation::SetDetail(1 + self.clusters.context.below(1000));
+            [(key.clone(), detail), (key, Operation::SetState(State::Held))]
+        };
+        let operations = keys().flat_map(values).collect();
+        self.submit(operations).await
     }
 
     /// Activates the lossy version in the cluster of `admin`, and returns the id of the change.
@@ -108,10 +116,15 @@ impl Client for Tickets<'_> {
     async fn reconfigure(&mut self) -> Result<(), Finding> {
         let number = self.displaced;
         self.displaced += 1;
-        let operations = vec![
+        let mut operations = vec![
             (format!("closed{number}"), Operation::SetState(State::Closed)),
             (format!("deleted{number}"), Operation::Delete),
         ];
+        if self.clusters.has_next_tickets.load(Ordering::Relaxed) {
+            // The serving version writes its own values, and creates a row again within the command.
+            let detail = Operation::SetDetail(1 + number);
+            operations.extend([(format!("deleted{number}"), detail), (format!("open{number}"), detail)]);
+        }
         self.submit(operations).await
     }
 }

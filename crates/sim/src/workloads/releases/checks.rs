@@ -20,6 +20,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         application: APPLICATION,
         invariant: INVARIANT,
         manifest,
+        skip_scan: false,
     };
     deployer.install().await;
     while deployer.send("spoil").await? == 1 {

@@ -20,6 +20,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         application: APPLICATION,
         invariant: INVARIANT,
         manifest,
+        skip_scan: false,
     };
     deployer.install().await;
     for version in [2, 1, 2, 1] {

@@ -32,6 +32,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         application: APPLICATION,
         invariant: INVARIANT,
         manifest,
+        skip_scan: false,
     };
     deployer.install().await;
     let arrival = listen(&context.environment).await?;

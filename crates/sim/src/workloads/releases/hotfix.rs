@@ -21,6 +21,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         application: APPLICATION,
         invariant: INVARIANT,
         manifest,
+        skip_scan: false,
     };
     deployer.install().await;
     if deployer.send("write").await? < 3 {

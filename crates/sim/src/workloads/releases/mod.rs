@@ -7,6 +7,7 @@ mod checks;
 mod fields;
 mod held;
 mod hotfix;
+mod unchecked;
 
 use client::Client;
 use client::wire::{AppManifest, ChangeRecord, CommandOutcome, Stage};
@@ -26,6 +27,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     // Ends the set-up, so that the steps that run only once are also exposed to faults.
     context.complete();
     held::run(context, &client).await?;
+    unchecked::run(context, &client).await?;
     loop {
         checks::run(context, &client).await?;
         fields::run(context, &client).await?;
@@ -42,6 +44,7 @@ pub(super) fn versions() -> Vec<NativeApplication> {
     all.extend(fields::versions());
     all.extend(hotfix::versions());
     all.extend(held::versions());
+    all.extend(unchecked::versions());
     all
 }
 
@@ -54,6 +57,7 @@ struct Deployer<'a> {
     invariant: &'static str,
     /// Returns a version's manifest, without its name and number. It must declare the command `write`.
     manifest: fn(u32) -> String,
+    skip_scan: bool,
 }
 
 impl Deployer<'_> {
@@ -107,6 +111,7 @@ impl Deployer<'_> {
         let package = Package::new(AppManifest::from_toml(&manifest)?, PackagedCode::Native);
         let options = PlanOptions {
             finalize: version % 2 == 1,
+            skip_scan: self.skip_scan,
             ..PlanOptions::default()
         };
         package.plan(&self.context.admin, &options).await.map(drop)

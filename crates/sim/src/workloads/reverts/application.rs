@@ -31,6 +31,19 @@ pub(super) fn number(version: u16, is_fix: bool) -> u32 {
 }
 
 pub(in crate::workloads) fn package(version: u16, is_fix: bool) -> anyhow::Result<Package> {
+    package_with(version, is_fix, r#"query = "up", back_query = "down""#)
+}
+
+/// Returns a package whose move has jq programs, which a cluster without its code can run too.
+pub(in crate::workloads) fn portable_package(version: u16) -> anyhow::Result<Package> {
+    let [up, down] = [version, version - 1].map(|to| {
+        let state = r#"(if .state == "closed" then .state else "open" end)"#;
+        format!(".document | {{count, state: {state}, {}: 0}}", detail_field(to))
+    });
+    package_with(version, false, &format!("document = '{up}', back = '{down}'"))
+}
+
+fn package_with(version: u16, is_fix: bool, programs: &str) -> anyhow::Result<Package> {
     let number = number(version, is_fix);
     let converts: Vec<u16> = (1..version).collect();
     let mut manifest = format!(
@@ -46,9 +59,11 @@ tables = [
 ]
 "#
     );
-    manifest.extend(converts.last().map(|previous| {
-        format!(r#"moves = [{{ from = "moved{previous}", to = "moved{version}", query = "up", back_query = "down" }}]"#)
-    }));
+    manifest.extend(
+        converts
+            .last()
+            .map(|previous| format!(r#"moves = [{{ from = "moved{previous}", to = "moved{version}", {programs} }}]"#)),
+    );
     Ok(Package::new(Manifest::from_toml(&manifest)?, PackagedCode::Native))
 }
 
