@@ -27,7 +27,12 @@ impl<'a> CommandContext<'a> {
 
     /// Updates a table's checks after a write. `replacement` is a row that is about to replace the current one. A
     /// background check examines only the rows that have failed, because its reader is the writer.
+    #[inline]
     pub(crate) fn check_readable(&mut self, table: TableId, key: &[u8], replacement: Option<&Row>) -> Result<(), Stop> {
+        let catalog = self.tables.catalog;
+        if catalog.row_checks.is_empty() && catalog.background_checks.is_empty() {
+            return Ok(());
+        }
         for (check, reader) in self.row_checks(table) {
             if reader != self.tables.version.manifest.version || self.has_failed(check.0, key)? {
                 self.update_check(check, reader, key, replacement)?;
