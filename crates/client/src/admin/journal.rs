@@ -40,7 +40,20 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
     pub async fn journal_page(&self, application: &str, request: Bytes) -> Result<Bytes, Error> {
-        let request = HttpRequest::post(format!("/v1/journals/{}/pages", escape(application)), request);
+        self.read_page(application, "", request).await
+    }
+
+    /// Like [`Admin::journal_page`], but a row that is converted to an earlier shape also has the values that it loses.
+    /// Earlier releases omit them.
+    ///
+    /// # Errors
+    /// See [`Http::send`](crate::Http::send).
+    pub async fn journal_page_with_remainders(&self, application: &str, request: Bytes) -> Result<Bytes, Error> {
+        self.read_page(application, "?remainders=true", request).await
+    }
+
+    async fn read_page(&self, application: &str, query: &str, request: Bytes) -> Result<Bytes, Error> {
+        let request = HttpRequest::post(format!("/v1/journals/{}/pages{query}", escape(application)), request);
         let request = request.header("content-type", "application/octet-stream");
         self.http.send_for_bytes(&request.repeat(RetryPolicy::Freely)).await
     }

@@ -11,7 +11,7 @@ use machine::{Body, ClusterId, Consistency, Feature};
 use super::remainders;
 use crate::codes::ApiError;
 use crate::http::error_sets::{CatalogProblems, READ, WRITE, problems};
-use crate::http::extract::UrlPath;
+use crate::http::extract::{UrlPath, parameter_bytes};
 use crate::service::{Api, Written};
 
 problems!(ReaderProblems: WRITE, &[Code::ChangeRefused]);
@@ -84,6 +84,7 @@ pub(crate) async fn remove_reader(
 /// 1 MiB.
 #[utoipa::path(
     post, path = "/v1/journals/{app}/pages", tag = "migrations", operation_id = "read_journal_page",
+    params(("remainders" = Option<bool>, Query, description = "Whether to include the values that rows lose in an earlier shape.", example = true)),
     request_body(content = Vec<u8>, description = "The position and the tables to read.", content_type = "application/octet-stream"),
     responses(
         (status = 200, description = "One page.", body = Vec<u8>, content_type = "application/octet-stream"),
@@ -95,6 +96,7 @@ pub(crate) async fn page(
     UrlPath(application): UrlPath<String>,
     request: Request,
 ) -> Result<Vec<u8>, ApiError> {
+    let has_remainders = parameter_bytes(request.uri(), "remainders").is_some_and(|value| value == "true");
     let request = api.buffer(request, "a page request").await?;
     let request = PageRequest::from_bytes(&request.body)
         .map_err(|error| ApiError::malformed(format!("the page request cannot be decoded: {error}")))?;
@@ -103,7 +105,11 @@ pub(crate) async fn page(
         return Err(ApiError::malformed(message));
     }
     api.read_barrier(Consistency::Linearizable).await?;
-    Ok(api.cluster.source_page(application, request).await?.to_bytes())
+    let mut page = api.cluster.source_page(application, request).await?;
+    if !has_remainders {
+        page.omit_extensions();
+    }
+    Ok(page.to_bytes())
 }
 
 async fn control(

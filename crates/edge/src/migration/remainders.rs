@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use client::wire::{RemainderCounts, RetainedTable};
-use machine::remainders::{Purpose, Request, Summary};
-use machine::{Catalog, Consistency, Feature, Read, ReadValue, Shape};
+use machine::migration::model::assessment::{Finding, FindingStatus};
+use machine::remainders::{Page, Purpose, Request, Summary};
+use machine::{Catalog, ClusterId, Consistency, Feature, Read, ReadValue, Shape};
 
 use crate::codes::{self, ApiError};
 use crate::service::Api;
@@ -17,13 +18,7 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
         let Some(active) = catalog.active_version(name).filter(|_| !stores.is_empty()) else {
             continue;
         };
-        let read = Read::Remainders {
-            application: name.clone(),
-            request: Request::Summary,
-        };
-        let ReadValue::Remainders(page) = api.read(read, Consistency::Stale).await?.value else {
-            return Err(codes::wrong_value());
-        };
+        let page = read(api, name, Request::Summary).await?;
         for table in stores.iter().map(|store| &store.table).collect::<BTreeSet<_>>() {
             let mut record = RemainderCounts::default();
             (record.application, record.table) = (name.clone(), table.clone());
@@ -32,8 +27,12 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
             for summary in page.stores.iter().filter(|summary| summary.table == *table) {
                 let store = stores.iter().find(|store| store.id == summary.store);
                 let sources = store.map(|it| catalog.sent_sources(name, it)).unwrap_or_default();
-                if !sources.is_empty() {
-                    tables.push(of_move(name, summary, &sources));
+                let holder = store.and_then(|store| catalog.holder_of(name, store));
+                if !sources.is_empty() || (holder.is_some() && summary.purpose == Purpose::Reverted) {
+                    let mut counts = of_store(name, summary, &sources);
+                    counts.shape = record.shape.filter(|_| sources.is_empty());
+                    counts.held_by = holder.map(|cluster| cluster.name());
+                    tables.push(counts);
                     continue;
                 }
                 let sent = match summary.purpose {
@@ -54,7 +53,44 @@ pub(super) async fn counts(api: &Api, catalog: &Catalog) -> Result<Vec<Remainder
     Ok(tables)
 }
 
-fn of_move(application: &str, summary: &Summary, sources: &[(&str, Shape)]) -> RemainderCounts {
+async fn read(api: &Api, application: &str, request: Request) -> Result<Box<Page>, ApiError> {
+    let application = application.to_owned();
+    let read = api.read(Read::Remainders { application, request }, Consistency::Stale);
+    match read.await?.value {
+        ReadValue::Remainders(page) => Ok(page),
+        _ => Err(codes::wrong_value()),
+    }
+}
+
+/// Reports the rows of this cluster whose main part the later version of the cluster `source` has deleted.
+pub(super) async fn partial_rows(api: &Api, catalog: &Catalog, source: ClusterId) -> Result<Vec<Finding>, ApiError> {
+    let mut findings = Vec::new();
+    for name in catalog.applications.keys() {
+        let copied = catalog.stores(name).iter().filter(|it| it.copied_from == Some(source));
+        for (store, table) in copied.filter_map(|store| Some((store, store.split_table()?))) {
+            let mut summaries = read(api, name, Request::Summary).await?.stores.into_iter();
+            let Some(summary) = summaries.find(|it| it.store == store.id && it.totals.absent > 0) else {
+                continue;
+            };
+            let (part, count) = (&store.table, summary.totals.absent);
+            let message = format!(
+                "rows of table {name}.{table} that lack most of their fields, because the source has other parts of them \
+                 but none in its table {part}: {count}. After the takeover, `seachange app remainders {name} {part}` lists \
+                 them as absent"
+            );
+            let finding = Finding::new(
+                Finding::PARTIAL_ROWS,
+                FindingStatus::Warning,
+                format!("{name}.{table}"),
+                message,
+            );
+            findings.push(finding.with_count(count));
+        }
+    }
+    Ok(findings)
+}
+
+fn of_store(application: &str, summary: &Summary, sources: &[(&str, Shape)]) -> RemainderCounts {
     let mut record = RemainderCounts::default();
     (record.application, record.table) = (application.to_owned(), summary.table.clone());
     (record.count, record.reverted) = (summary.totals.records, summary.totals.records);
@@ -69,13 +105,7 @@ pub(super) async fn retained_tables(api: &Api, catalog: &Catalog) -> Result<Vec<
         if catalog.active_version(name).is_none() || catalog.retained_tables(name).next().is_none() {
             continue;
         }
-        let read = Read::Remainders {
-            application: name.clone(),
-            request: Request::RetainedTables,
-        };
-        let ReadValue::Remainders(page) = api.read(read, Consistency::Stale).await?.value else {
-            return Err(codes::wrong_value());
-        };
+        let page = read(api, name, Request::RetainedTables).await?;
         for (table, reverted) in page.retained_tables {
             let mut record = RetainedTable::default();
             (record.application, record.table) = (name.clone(), table);

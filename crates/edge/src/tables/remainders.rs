@@ -319,6 +319,7 @@ mod tests {
         let (id, target, restored) = (TableId(4), None, Bytes::new());
         let stores = [Store {
             is_foreign: false,
+            copied_from: None,
             id,
             table: "users".into(),
             version: Version(2),

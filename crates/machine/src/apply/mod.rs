@@ -134,6 +134,9 @@ impl Machine {
         if let Body::Replicate(request) = body {
             self.require_replication_code(request, world)?;
         }
+        if let Body::StepTakeover(_) = body {
+            self.require_key_programs(world)?;
+        }
         if let Body::ImportRows(request) = body {
             self.require_code_for(request.change, world)?;
         }

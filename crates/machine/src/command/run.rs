@@ -86,10 +86,10 @@ impl Machine {
             .map(|(_, contract)| contract);
         let reverted = self.catalog.stores(name).iter().filter_map(|store| store.moves());
         let moves = self.catalog.moving(name).into_iter().chain(reverted);
-        let moves = moves.filter_map(|moving| self.catalog.contract(name, moving.to));
+        let moves = moves.filter_map(|moving| self.catalog.transform_for(name, moving));
         for transform in contracts
-            .chain(moves)
             .filter_map(|contract| self.catalog.transform_of(contract))
+            .chain(moves)
         {
             world
                 .applications

@@ -80,7 +80,7 @@ async fn omitted_remainders(api: &Api, to: ClusterId) -> Result<Option<String>, 
     let tables = remainders::counts(api, &catalog).await;
     let mut tables = tables.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
     if catalog.cluster.service.predecessors.contains(&to) {
-        tables.retain(|it| it.converting || it.count > it.displaced);
+        tables.retain(|it| it.converting || (it.count > it.displaced && it.held_by != Some(to.name())));
     }
     Ok(tables.first().map(|it| {
         let when = if it.converting {

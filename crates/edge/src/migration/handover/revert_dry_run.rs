@@ -9,7 +9,7 @@ use client::wire::{
     TakeoverFindingStatus, TakeoverRequest,
 };
 use machine::migration::model::assessment::Finding;
-use machine::{ChangeId, Feature, Level, Stage};
+use machine::{Catalog, ChangeId, ClusterId, Feature, Level, Stage};
 
 use super::{parse_cluster, peers};
 use crate::codes::ApiError;
@@ -64,6 +64,11 @@ pub(crate) async fn at_successor(
                 let counts = remainders::counts(&api, &catalog).await?;
                 let warnings = unreported(&dry_run, &counts, level);
                 dry_run.findings.extend(warnings);
+            } else if !has_sent_values(&catalog, takeover.plan.cluster) {
+                let reason =
+                    "The source was below level 4 after a cutover, so the destination may not have received them";
+                let warnings = later_versions(&dry_run, reason);
+                dry_run.findings.extend(warnings);
             }
             Ok(Json(dry_run))
         }
@@ -71,23 +76,35 @@ pub(crate) async fn at_successor(
     }
 }
 
+/// Returns whether this cluster has been at level 4 since it first took over from `source`. Release 0.3.0 sends no values.
+fn has_sent_values(catalog: &Catalog, source: ClusterId) -> bool {
+    catalog.changes.iter().all(|(id, change)| {
+        let is_from_source = catalog
+            .takeover_by_id(*id)
+            .is_some_and(|(_, it)| it.plan.cluster == source);
+        !is_from_source || catalog.has_had_since(Feature::Remainders, change.switch_index)
+    })
+}
+
+fn warning(code: &str, name: String, message: String) -> TakeoverFinding {
+    let mut finding = TakeoverFinding::default();
+    (finding.code, finding.status) = (code.to_owned(), TakeoverFindingStatus::Warning);
+    (finding.name, finding.message) = (name, message);
+    finding
+}
+
+fn is_reported(dry_run: &TakeoverDryRun, codes: &[&str], name: &str) -> bool {
+    let mut findings = dry_run.findings.iter();
+    findings.any(|it| it.name == name && codes.contains(&it.code.as_str()))
+}
+
 /// Returns the warnings about values that stay in this cluster. A destination of release 0.3.0 does not know of them.
 fn unreported(dry_run: &TakeoverDryRun, counts: &[RemainderCounts], level: Level) -> Vec<TakeoverFinding> {
-    let warning = |code: &str, name: String, message: String| {
-        let mut finding = TakeoverFinding::default();
-        (finding.code, finding.status) = (code.to_owned(), TakeoverFindingStatus::Warning);
-        (finding.name, finding.message) = (name, message);
-        finding
-    };
-    let is_reported = |codes: &[&str], name: &str| {
-        let mut findings = dry_run.findings.iter();
-        findings.any(|it| it.name == name && codes.contains(&it.code.as_str()))
-    };
     let mut warnings = Vec::new();
     for counts in counts.iter().filter(|it| it.displaced > 0) {
         let (table, count) = (format!("{}.{}", counts.application, counts.table), counts.displaced);
         let name = format!("{table}:remainders");
-        if !is_reported(&[Finding::REMAINDERS], &name) {
+        if !is_reported(dry_run, &[Finding::REMAINDERS], &name) {
             let message = format!(
                 "displaced values of table {table} stay behind, because the destination is at level {level} (remainders: \
                  {count})"
@@ -95,17 +112,22 @@ fn unreported(dry_run: &TakeoverDryRun, counts: &[RemainderCounts], level: Level
             warnings.push(warning(Finding::REMAINDERS, name, message));
         }
     }
-    let earlier = dry_run.findings.iter().filter(|it| it.code == Finding::EARLIER_VERSION);
-    for name in earlier.map(|it| &it.name) {
-        if !is_reported(&[Finding::LATER_VALUES, Finding::LOSSY_LAYOUTS], name) {
-            let message = format!(
-                "any values of {name} that only the later version can represent stay in the source. The destination is at \
-                 level {level}, so its writes can also replace them there"
-            );
-            warnings.push(warning(Finding::LOSSY_LAYOUTS, name.clone(), message));
-        }
-    }
+    let reason = format!("The destination is at level {level}, so its writes can also replace them there");
+    warnings.extend(later_versions(dry_run, &reason));
     warnings
+}
+
+/// Returns a warning for each application that returns to an earlier version, unless the dry run has one.
+fn later_versions(dry_run: &TakeoverDryRun, reason: &str) -> Vec<TakeoverFinding> {
+    let earlier = dry_run.findings.iter().filter(|it| it.code == Finding::EARLIER_VERSION);
+    let earlier =
+        earlier.filter(|it| !is_reported(dry_run, &[Finding::LATER_VALUES, Finding::LOSSY_LAYOUTS], &it.name));
+    let warnings = earlier.map(|TakeoverFinding { name, .. }| {
+        let message =
+            format!("any values of {name} that only the later version can represent stay in the source. {reason}");
+        warning(Finding::LOSSY_LAYOUTS, name.clone(), message)
+    });
+    warnings.collect()
 }
 
 /// Check a takeover from the successor

@@ -8,6 +8,7 @@ use machine::{Body, PlanTakeover};
 use super::{HOLD_MS, sync_schema};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
+use crate::migration::remainders;
 use crate::migration::remote::{announce, cluster_of, other_cluster};
 use crate::service::{Api, Call, RequestContext, Written};
 
@@ -71,6 +72,7 @@ async fn assess(api: &Api, input: TakeoverRequest) -> Result<Assessed, ApiError>
         ApiError::new(Code::ChangeRefused, detail)
     })?;
     let preparation = sync_schema::Preparation::of(&catalog, &source, cluster, &mut findings).await?;
+    findings.extend(remainders::partial_rows(api, &catalog, cluster).await?);
     findings.sort_by_key(|finding| finding.status);
     Ok(Assessed {
         source,

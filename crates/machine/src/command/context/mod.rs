@@ -30,7 +30,7 @@ use expired::ExpiryClock;
 
 pub(crate) use expiry::expiry_time;
 pub(crate) use indexes::Indexing;
-pub(crate) use moves::DirectedMove;
+pub(crate) use moves::{CopiedRow, DirectedMove};
 pub(crate) use remainders::{ForeignWrite, RowId, attempt};
 
 /// An application's tables as seen by one version, normally the active one.

@@ -21,8 +21,8 @@ use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::Remainder;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{
-    Catalog, ClusterId, Decision, EVENT_VERSION_FIRST, Index, Offset, Row, Serving, Stage, StateError, StateRead,
-    StateTxn, Stop, Subject, TableId, limits, refused,
+    Catalog, ClusterId, Decision, EVENT_VERSION_FIRST, Feature, Index, Offset, Row, Serving, Stage, StateError,
+    StateRead, StateTxn, Stop, Subject, TableId, limits, refused,
 };
 
 pub use page::PendingPage;
@@ -90,6 +90,7 @@ fn records_of(
         after: change.after.clone(),
         is_last: false,
         remainders: (RowRemainders::new(), change.remainders.1.clone()),
+        has_expired: None,
     };
     let mut deletion = (needs_before && change.is_recreated).then(|| JournalRecord {
         after: None,
@@ -180,6 +181,10 @@ impl Machine {
             let mut records = records.peekable();
             while let Some((key, mut record)) = records.next() {
                 record.is_last = records.peek().is_none();
+                if record.after.is_none() && self.catalog.has(Feature::Remainders) {
+                    let expires_at = record.before.as_ref().and_then(|row| row.expires_at);
+                    record.has_expired = expires_at.map(|at| at <= self.position.time);
+                }
                 self.trail.clear();
                 self.emit(&stream, (Some(key), &record.to_bytes()), EVENT_VERSION_FIRST, txn);
                 self.position.digest.chain(&self.trail);
@@ -194,6 +199,14 @@ impl Machine {
             self.remove_obsolete_readers(application);
             if !self.catalog.may_cut_over(application) {
                 self.close_foreign_stores(application, state)?;
+            }
+            if self
+                .catalog
+                .stores(application)
+                .iter()
+                .any(|it| it.copied_from.is_some())
+            {
+                self.remove_idle_stores(application, state)?;
             }
         }
         self.track_tables(index, state)?;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::digests::ScanBudget;
 use super::load_remainders;
 use crate::command::context::expiry::has_holds;
-use crate::command::context::{CommandContext, RowId, Tables};
+use crate::command::context::{CommandContext, RowId, Tables, attempt};
 use crate::log::codec::Codec;
 use crate::migration::model::journal::{
     JournalCursor, JournalPosition, JournalReader, JournalRecord, PageRequest, PageStatus, RowImage, RowRemainders,
@@ -50,6 +50,8 @@ struct PageTable {
     name: String,
     /// The shape in which rows are sent.
     shape: Shape,
+    /// The shape in which the active version reads them.
+    active: Shape,
     /// The scanned rows, in their stored shape.
     scanned: Vec<ScannedRow>,
 }
@@ -178,7 +180,8 @@ impl Machine {
                 budget.rows -= images.len();
                 scans -= 1;
                 let count = images.len();
-                scanned = with_remainders(state, self.catalog.stores(application), id, shape, images, bytes)?;
+                let stores = self.catalog.stores(application);
+                scanned = with_remainders(state, stores, id, [shape, spec.shape], images, bytes)?;
                 table.is_scanned = is_scanned && scanned.len() == count;
             }
             pending.page.tables.push(Some(table));
@@ -188,6 +191,7 @@ impl Machine {
                 position,
                 name,
                 shape,
+                active: spec.shape,
                 scanned,
             });
         }
@@ -195,19 +199,19 @@ impl Machine {
     }
 }
 
-/// Adds the remainders of the rows that are not stored in `shape`. The row with which they exceed `bytes_max` is the
-/// last one.
+/// Adds the remainders of the rows that must be converted to any of `shapes`. The row with which they exceed
+/// `bytes_max` is the last one.
 fn with_remainders(
     state: &dyn StateRead,
     stores: &[Store],
     table: TableId,
-    shape: Shape,
+    shapes: [Shape; 2],
     images: Vec<(Bytes, RowImage)>,
     bytes_max: usize,
 ) -> Result<Vec<ScannedRow>, StateError> {
     let (mut rows, mut bytes) = (Vec::with_capacity(images.len()), 0);
     for (key, image) in images {
-        let remainders = if image.shape == shape {
+        let remainders = if shapes == [image.shape; 2] {
             RowRemainders::new()
         } else {
             load_remainders(state, stores, table, &key)?
@@ -287,19 +291,27 @@ impl PendingPage {
             }
             let record = JournalRecord::from_bytes(&event.value)
                 .map_err(|error| ReadError::Damaged(format!("cannot decode a journal record: {error}")))?;
+            let previous = (page.changes.len(), page.partial_entry);
             page.next.offset.0 += 1;
             page.partial_entry = (!record.is_last).then_some(record.index);
             let key = event.key.clone().unwrap_or_default();
             for table in self.tables.iter().filter(|table| table.id == record.table) {
-                let mut send = |image: &Option<RowImage>, remainders: &RowRemainders| {
+                let mut send = |image: &Option<RowImage>, remainders: &RowRemainders, is_latest| {
                     let row = image
                         .clone()
-                        .map(|image| table.row(converter, &key, image, remainders, bytes));
+                        .map(|image| table.row(converter, &key, (image, remainders), is_latest, bytes));
                     row.transpose()
                 };
-                let before = send(&record.before, &record.remainders.0)?;
-                let after = send(&record.after, &record.remainders.1)?;
+                let before = send(&record.before, &record.remainders.0, false)?;
+                let has_expired = record.has_expired;
+                let before = before.map(|row| SourceRow { has_expired, ..row });
+                let after = send(&record.after, &record.remainders.1, true)?;
                 *bytes += key.len() + ROW_OVERHEAD_BYTES;
+                if *bytes > CHANGES_BYTES_MAX && previous.0 > 0 {
+                    page.changes.truncate(previous.0);
+                    (page.next.offset, page.partial_entry) = (event.offset, previous.1);
+                    return Ok(());
+                }
                 // This requires a large row of a table that is requested several times. A scan sends its copies
                 // separately.
                 if *bytes > CHANGES_BYTES_MAX {
@@ -332,7 +344,7 @@ impl PendingPage {
                     sent.is_scanned = false;
                     break;
                 }
-                let row = table.row(converter, &key, image, &remainders, bytes)?;
+                let row = table.row(converter, &key, (image, &remainders), true, bytes)?;
                 *bytes += key.len() + ROW_OVERHEAD_BYTES;
                 sent.rows.push((key, row));
             }
@@ -342,37 +354,45 @@ impl PendingPage {
 }
 
 impl PageTable {
-    /// Converts a row to the shape in which it is sent, and adds the size of its document to `bytes`.
+    /// Converts a row to the shape in which it is sent, and adds the size of its values to `bytes`. The previous state of a
+    /// changed row needs no later values.
     fn row(
         &self,
         converter: &mut Converter<'_>,
         key: &[u8],
-        mut image: RowImage,
-        remainders: &RowRemainders,
+        (image, remainders): (RowImage, &RowRemainders),
+        is_latest: bool,
         bytes: &mut usize,
     ) -> Result<SourceRow, ReadError> {
-        let hash = image.hash(key);
-        if image.shape != self.shape {
-            let (state, row) = (
-                RemainderState(remainders),
-                Row::new(image.shape, image.document.clone()),
-            );
-            let mut context = CommandContext::reading(
-                converter.tables,
-                &state,
-                &mut *converter.applications,
-                TimeMs(0),
-                converter.index,
-            );
-            match context.in_shape(RowId::new(&self.name, self.id, key), &row, self.shape) {
-                Ok(document) => (image.document, image.shape) = (document, self.shape),
+        let (hash, later, has_expired) = (image.hash(key), None, None);
+        let mut sent = SourceRow {
+            image,
+            hash,
+            later,
+            has_expired,
+        };
+        let has_later_shape = is_latest && self.active != self.shape;
+        if sent.image.shape != self.shape || has_later_shape {
+            let (state, applications) = (RemainderState(remainders), &mut *converter.applications);
+            let mut context =
+                CommandContext::reading(converter.tables, &state, applications, TimeMs(0), converter.index);
+            let at = RowId::new(&self.name, self.id, key);
+            let stored = Row::new(sent.image.shape, sent.image.document.clone());
+            let converted = context.in_shape(at, &stored, self.shape).and_then(|document| {
+                if has_later_shape {
+                    sent.later = attempt(context.later_values(at, &stored, &Row::new(self.shape, document.clone())))?;
+                }
+                Ok(document)
+            });
+            match converted {
+                Ok(document) => (sent.image.document, sent.image.shape) = (document, self.shape),
                 // The target reports the row, where an operator can skip it.
                 Err(Misuse::Failed(_)) => {}
                 Err(Misuse::Stop(stop)) => return Err(ReadError::Unavailable(stop.reason().to_owned())),
             }
         }
-        *bytes += image.document.len();
-        Ok(SourceRow { image, hash })
+        *bytes += sent.image.document.len() + sent.later.as_ref().map_or(0, |later| later.to_bytes().len());
+        Ok(sent)
     }
 }
 

@@ -53,6 +53,10 @@ impl Finding {
     pub const LOSSY_LAYOUTS: &'static str = "lossy_layouts";
     /// The code of values that only the source's later version can represent, and that stay in the source.
     pub const LATER_VALUES: &'static str = "later_values";
+    /// The code of split rows that the destination has without the fields of their main part.
+    pub const PARTIAL_ROWS: &'static str = "partial_rows";
+    /// The code of rows that have no key in the destination's layout, and that it retains as remainders.
+    pub const RETAINED_ROWS: &'static str = "retained_rows";
 
     /// Creates a finding without a count.
     #[must_use]

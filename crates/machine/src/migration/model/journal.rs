@@ -10,7 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::log::codec::{Codec, Error, Reader};
+use crate::log::codec::{Codec, Error, Reader, put_varint};
+use crate::tables::model::remainders::patch::Item;
 use crate::{ClusterId, Index, Offset, Shape, TableId, TimeMs, Version, numbered, record, variants};
 
 /// The table name under which grants and stream names refer to a journal. It is not a valid name for a table.
@@ -193,6 +194,8 @@ pub(crate) struct JournalRecord {
     pub(crate) is_last: bool,
     /// The remainders of `before` and `after`. They are encoded only if there are any, so never below level 4.
     pub(crate) remainders: (RowRemainders, RowRemainders),
+    /// See [`SourceRow::has_expired`]. It is encoded with the remainders.
+    pub(crate) has_expired: Option<bool>,
 }
 
 impl Codec for JournalRecord {
@@ -202,8 +205,9 @@ impl Codec for JournalRecord {
         self.before.encode(out);
         self.after.encode(out);
         self.is_last.encode(out);
-        if !self.remainders.0.is_empty() || !self.remainders.1.is_empty() {
+        if !self.remainders.0.is_empty() || !self.remainders.1.is_empty() || self.has_expired.is_some() {
             self.remainders.encode(out);
+            self.has_expired.encode(out);
         }
     }
 
@@ -218,6 +222,11 @@ impl Codec for JournalRecord {
                 Codec::decode(reader)?
             } else {
                 Default::default()
+            },
+            has_expired: if reader.left() > 0 {
+                Codec::decode(reader)?
+            } else {
+                None
             },
         })
     }
@@ -324,6 +333,20 @@ record!(SourcePage {
     tables
 });
 
+impl SourcePage {
+    /// Removes the fields of rows that a reader below level 4 cannot decode.
+    pub fn omit_extensions(&mut self) {
+        let changed = self
+            .changes
+            .iter_mut()
+            .flat_map(|it| it.before.iter_mut().chain(&mut it.after));
+        let scanned = self.tables.iter_mut().flatten().flat_map(|table| &mut table.rows);
+        for row in changed.chain(scanned.map(|(_, row)| row)) {
+            (row.later, row.has_expired) = (None, None);
+        }
+    }
+}
+
 /// Whether a page continues at the requested position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageStatus {
@@ -373,8 +396,57 @@ pub struct SourceRow {
     pub image: RowImage,
     /// The hash of the row as the source stores it, which is its contribution to [`SourceTable::digest`].
     pub hash: u128,
+    /// Set if the source's active version reads the row in a later shape than that of `image`.
+    pub later: Option<LaterValues>,
+    /// For the last state of a deleted row that had an expiry time, whether that time had passed. Unknown below level 4.
+    pub has_expired: Option<bool>,
 }
-record!(SourceRow { image, hash });
+
+impl SourceRow {
+    /// Returns the shape in which the source's active version reads the row.
+    pub(crate) fn active_shape(&self) -> Shape {
+        self.later.as_ref().map_or(self.image.shape, |later| later.shape)
+    }
+}
+
+/// Precedes the fields that level 4 has added. No shape has this number, so other rows keep the encoding of level 3.
+const EXTENSION: u64 = 1 << 16;
+
+impl Codec for SourceRow {
+    fn encode(&self, out: &mut Vec<u8>) {
+        if self.later.is_some() || self.has_expired.is_some() {
+            put_varint(EXTENSION, out);
+            self.later.encode(out);
+            self.has_expired.encode(out);
+        }
+        self.image.encode(out);
+        self.hash.encode(out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let (mut later, mut has_expired) = (None, None);
+        if reader.clone().varint()? == EXTENSION {
+            reader.varint()?;
+            (later, has_expired) = Codec::decode(reader)?;
+        }
+        let (image, hash) = Codec::decode(reader)?;
+        Ok(SourceRow {
+            image,
+            hash,
+            later,
+            has_expired,
+        })
+    }
+}
+
+/// The values that a row loses in the conversion to the reader's shape.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LaterValues {
+    /// The shape in which the source's active version reads the row.
+    pub(crate) shape: Shape,
+    pub(crate) items: Vec<Item>,
+}
+record!(LaterValues { shape, items });
 
 /// A change to a row of the source cluster, or to its expiry time.
 #[derive(Debug, Clone, PartialEq, Eq)]

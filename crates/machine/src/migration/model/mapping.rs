@@ -210,6 +210,15 @@ impl Mapping {
         !spec.to.is_empty() && programs.iter().all(|program| program.is_empty())
     }
 
+    /// Returns whether a source row without any output becomes a remainder, because only a reversed move can have left
+    /// it out.
+    #[must_use]
+    pub fn retains_unmapped_rows(&self, spec: &MigrationTable, position: usize) -> bool {
+        let rules = self.rules(position);
+        (self.moves_backward && self.consumes(&spec.to))
+            && (self.changes_only_layout(spec, position) && rules.filter.is_empty() && rules.scope.is_none())
+    }
+
     /// Returns whether the migration runs a jq program, which requires the [`crate::TRANSFORM`] application.
     #[must_use]
     pub fn needs_transform(&self, plan: &PlanMigration) -> bool {

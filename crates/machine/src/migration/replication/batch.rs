@@ -110,6 +110,10 @@ pub(super) struct Batch<'b> {
     pub(super) staged: Staged,
     /// The local rows that the batch affects.
     pub(super) rows: BTreeMap<RowId, LocalRow>,
+    /// The local rows that each source row maps to, by table position and key. Empty unless values are retained.
+    pub(super) claimed: BTreeMap<(usize, Bytes), Vec<RowId>>,
+    /// The parts that become displaced values of a main part, each with the space of its table.
+    pub(super) displaced_parts: Vec<(RowId, u64, Bytes)>,
 }
 
 impl Batch<'_> {
@@ -165,12 +169,12 @@ impl Batch<'_> {
             self.map_sources(updates)?;
             self.combine_expiry_times()?;
         }
-        self.write_rows(updates)
+        Ok(())
     }
 }
 
 impl Machine {
-    /// Applies the updates atomically. After [`Fault::Stuck`], neither the state nor `pass` has changed.
+    /// Applies the updates atomically. After [`Fault::Stuck`], neither a row nor `pass` has changed.
     pub(super) fn apply_batch(
         &mut self,
         pass: &mut Pass<'_>,
@@ -180,6 +184,7 @@ impl Machine {
         let Some(first) = updates.first() else {
             return Ok(());
         };
+        self.open_later_stores(pass, updates);
         // An earlier batch may have changed the catalog, for example by setting a table's first expiry time.
         let catalog = self.catalog.clone();
         let Some(tables) = Tables::of(&catalog, &pass.plan.application) else {
@@ -194,8 +199,12 @@ impl Machine {
             context: CommandContext::writing(&tables, state, world.converter, pass.time, index, seed),
             staged: Staged::default(),
             rows: BTreeMap::new(),
+            claimed: BTreeMap::new(),
+            displaced_parts: Vec::new(),
         };
         batch.compute(updates)?;
+        batch.write_with_later_values(&catalog, updates)?;
+        batch.index_rows(updates)?;
         let Batch {
             mut context, staged, ..
         } = batch;

@@ -107,6 +107,7 @@ fn vacant_table(
     let is_plain = pass.state.mapping.is_identity(spec, position)
         && !pass.retains_rows(position)
         && !pass.is_reverse()
+        && rows.iter().all(|(_, row)| row.later.is_none())
         && pass.state.skips.is_empty();
     let target = pass.state.targets.get(&spec.to);
     let table = target.filter(|target| is_plain && target.space == source.space);

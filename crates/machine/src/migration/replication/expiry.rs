@@ -1,14 +1,17 @@
 //! The expiry of rows that moves split or merge. A part must never expire because of another part's time.
 
-use super::batch::{Batch, UpdateCause};
-use super::ledger::Output;
+use bytes::Bytes;
+
+use super::batch::{Batch, Update, UpdateCause};
+use super::ledger::{Output, RowId, TargetRecord};
 use super::sources::Claim;
+use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::Mapping;
 use crate::tables::model::json;
 use crate::{MoveProgram, StateError, TimeMs};
 
-/// The time by which this cluster's clock may be behind when the source deletes an expired row. Changing it requires a
-/// new level.
+/// The time by which this cluster's clock may be behind if the source does not report why it deleted a row. Changing it
+/// requires a new level.
 const CLOCK_SKEW_MS: u64 = 5000;
 
 impl Mapping {
@@ -63,34 +66,68 @@ impl Batch<'_> {
 
     /// Returns whether a part of a split row remains although its source row no longer provides it. That is the case if
     /// the source row has expired, and this cluster's version has given the part a longer life.
-    pub(super) fn outlives_source(
-        &self,
-        position: usize,
-        cause: &UpdateCause,
-        part: &Output,
-    ) -> Result<bool, StateError> {
+    ///
+    /// Such a part is recorded, because a later scan could not distinguish it from one that the source has deleted.
+    pub(super) fn outlives_source(&mut self, update: &Update, part: &Output) -> Result<bool, StateError> {
         let (pass, mapping) = (self.pass, &self.pass.state.mapping);
-        let is_split = !mapping.moves_backward && mapping.moves_from(&pass.plan.tables[position].to).count() > 1;
-        let UpdateCause::Changed {
-            before,
-            after,
-            is_recreated,
-        } = cause
-        else {
-            return Ok(false);
-        };
+        let table = &pass.plan.tables[update.position].to;
+        let is_split = !mapping.moves_backward && mapping.moves_from(table).count() > 1;
         if !pass.retains_values || !is_split || part.patch.is_some() {
             return Ok(false);
         }
-        let Some(before) = before else {
-            return Ok(after.is_some());
-        };
-        let is_due = |at: &TimeMs| at.0 <= pass.time.0.saturating_add(CLOCK_SKEW_MS);
-        let expired = before.image.expires_at.filter(is_due);
-        let Some(expired) = expired.filter(|_| after.is_none() || *is_recreated) else {
+        let Some(stored) = self.stored_image(&part.row)? else {
             return Ok(false);
         };
-        let stored = self.stored_image(&part.row)?;
-        Ok(stored.is_some_and(|it| it.expires_at.is_none_or(|at| at > expired.max(pass.time))))
+        let hash = Some(stored.hash(&part.row.1));
+        let is_due = |at: TimeMs| at.0 <= pass.time.0.saturating_add(CLOCK_SKEW_MS);
+        let lives_longer = |ended: TimeMs| stored.expires_at.is_none_or(|at| at > ended.max(pass.time));
+        let survives = match &update.cause {
+            UpdateCause::Changed {
+                before: None, after, ..
+            } => return Ok(after.is_some()),
+            UpdateCause::Changed {
+                before: Some(before),
+                after,
+                is_recreated,
+            } => {
+                let ended = before.image.expires_at.filter(|_| after.is_none() || *is_recreated);
+                ended.is_some_and(|at| before.has_expired.unwrap_or(is_due(at)) && lives_longer(at))
+            }
+            UpdateCause::Scanned { row, .. } => {
+                let main = self.main_part(table, &update.key)?;
+                let record = self.record(&part.row)?.target.as_ref();
+                if record.is_some_and(|it| it.has_lost_parts && it.hash == hash) && (row.is_some() || main.is_none()) {
+                    return Ok(true);
+                }
+                // A cluster that has handed over does not delete expired rows, so it still has the last known time.
+                let main = main.filter(|(_, main)| main.expires_at.is_some_and(|at| is_due(at) && lives_longer(at)));
+                if let Some((main, _)) = main.clone().filter(|_| row.is_some()) {
+                    // The source has either created the row again, or extended its life and removed the part.
+                    self.displaced_parts.push((main, part.row.0, stored.document));
+                    return Ok(false);
+                }
+                main.is_some()
+            }
+            UpdateCause::Queued => false,
+        };
+        if survives {
+            self.record(&part.row)?.target = Some(TargetRecord {
+                hash,
+                has_lost_parts: true,
+                ..TargetRecord::default()
+            });
+        }
+        Ok(survives)
+    }
+
+    /// Returns the stored main part of a source row.
+    fn main_part(&self, table: &str, key: &Bytes) -> Result<Option<(RowId, RowImage)>, StateError> {
+        let mut moves = self.pass.state.mapping.moves_from(table);
+        let main = moves.find(|one| matches!(one.direction.document, Some(MoveProgram::Keep { .. })));
+        let Some(target) = main.and_then(|main| self.pass.state.targets.get(main.target)) else {
+            return Ok(None);
+        };
+        let id = (target.space, key.clone());
+        Ok(self.stored_image(&id)?.map(|image| (id, image)))
     }
 }

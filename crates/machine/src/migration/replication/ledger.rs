@@ -118,7 +118,8 @@ pub(super) struct TargetRecord {
     pub(super) owners: Vec<Owner>,
     /// See `PatchedRow::lacks_main_part`.
     pub(super) lacks_main_part: bool,
-    /// Whether the row had several parts when it expired. Only a scan can restore them.
+    /// Whether the row had several parts when it expired. Only a scan can restore them. In a reverse migration, whether
+    /// the row is a part that has outlived its source row.
     pub(super) has_lost_parts: bool,
 }
 record!(TargetRecord {

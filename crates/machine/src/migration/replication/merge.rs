@@ -15,7 +15,7 @@ use crate::Misuse;
 use crate::command::context::{ForeignWrite, attempt};
 use crate::migration::model::journal::{RowImage, SourceRow};
 use crate::migration::model::mapping::{MappedRow, Patch, PatchedRow};
-use crate::tables::model::remainders::patch::is_equal;
+use crate::tables::model::remainders::patch::{is_equal, split};
 
 /// The state with which the new document of a local row is compared.
 pub(super) struct Base {
@@ -183,6 +183,10 @@ impl Batch<'_> {
             (None, Some(_)) if is_unchanged && base.has_sibling && !is_due(after) => local.row.image = None,
             // The row has ended with an expiry time that only this cluster's version knows.
             (Some(actual), Some(_)) if is_due(Some(actual)) && !is_due(before.flatten()) => {}
+            // A row that had no source row is displaced as a whole, as in the other cluster.
+            (Some(actual), Some(after)) if before == Some(None) => {
+                local.displaced = split(Some(&actual.document), None, Some(&after.document)).displaced;
+            }
             (Some(actual), Some(after)) => {
                 let (document, displaced) = self.context.merge_foreign(&ForeignWrite {
                     table: self.pass.origin.table_of(id.0),

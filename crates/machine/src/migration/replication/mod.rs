@@ -9,7 +9,9 @@ mod audit;
 mod batch;
 mod bulk;
 mod commands;
+mod displaced;
 mod expiry;
+mod later_values;
 mod layouts;
 mod ledger;
 mod merge;
@@ -32,6 +34,7 @@ use crate::state::machine::{Machine, World};
 use crate::state::system::ORIGIN_TABLE;
 use crate::{Catalog, ChangeId, ClusterId, Decision, Index, Row, StateError, StateTxn, Stop, TRANSFORM, refused};
 use ledger::{Ledger, Listed};
+use request::Running;
 
 impl Machine {
     /// Checks that all code needed to map a page is available, before any row is written.
@@ -39,15 +42,18 @@ impl Machine {
         let Replicate::Page { change, .. } = request else {
             return Ok(());
         };
-        let Some(running) = self.catalog.running_replication(*change) else {
-            return Ok(());
-        };
+        let running = self.catalog.running_replication(*change);
+        running.map_or(Ok(()), |running| self.require_mapping_code(running, world))
+    }
+
+    fn require_mapping_code(&self, running: Running<'_>, world: &mut World<'_>) -> Result<(), Stop> {
         let plan = &running.migration.plan;
         self.require_code_of(&plan.application, world)?;
         let transform = self.catalog.active_version(TRANSFORM);
         let mapping = &running.state.mapping;
-        // The round-trip check also runs the key programs of the opposite direction.
-        let transform = transform.filter(|_| mapping.needs_transform(plan) || mapping.key_moves().next().is_some());
+        // The round-trip check and remainders also run the programs of the opposite direction.
+        let runs_both = mapping.key_moves().next().is_some() || (running.retains_values() && !mapping.moves.is_empty());
+        let transform = transform.filter(|_| mapping.needs_transform(plan) || runs_both);
         let ready = transform.map(|version| world.applications.ready(&version.manifest, &version.code));
         ready.transpose().map(drop).map_err(Stop::from)
     }

@@ -14,7 +14,8 @@ use crate::migration::model::journal::{JournalPosition, PageRequest, PageStatus,
 use crate::migration::model::replication::{Replication, has_passed};
 use crate::state::machine::{Machine, World};
 use crate::state::system::{ORIGIN_TABLE, decode};
-use crate::{ChangeId, Decision, Feature, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
+use crate::tables::model::remainders::rows::Group;
+use crate::{Catalog, ChangeId, Decision, Feature, Index, StateError, StateRead, StateTxn, Stop, limits, refused};
 
 impl Machine {
     /// Applies the source's response to `request`, up to the first row that needs an operator, or rejects the entry.
@@ -220,7 +221,14 @@ impl Machine {
             return Ok(());
         }
         let until = rows.last().filter(|_| !is_last).map(|(key, _)| key);
-        let known = known_rows(pass, position, until, rows.len() + pass.budget, &*world.txn)?;
+        let known = known_rows(
+            &self.catalog,
+            pass,
+            position,
+            until,
+            rows.len() + pass.budget,
+            &*world.txn,
+        )?;
         let until = known.cut_at().or(until).cloned();
         let rows = &rows[..rows.partition_point(|(key, _)| has_passed(until.as_ref(), key))];
         let loaded = if known.rows.is_empty() {
@@ -293,8 +301,9 @@ fn may_be_corrected(pass: &Pass<'_>, page: &SourcePage, position: usize, key: &B
 }
 
 /// Lists the keys that earlier scans and changes have left in the next range of a scan. A reverse migration has no
-/// records, so it lists the local rows.
+/// records, so it lists the local rows and the groups, which can exist without them.
 fn known_rows(
+    catalog: &Catalog,
     pass: &Pass<'_>,
     position: usize,
     until: Option<&Bytes>,
@@ -309,9 +318,13 @@ fn known_rows(
     let (mut rows, mut cut) = (BTreeMap::new(), None);
     for name in pass.state.mapping.targets_of(&pass.plan.tables[position], position) {
         if let Some(table) = pass.state.targets.get(&name).and_then(|target| target.table) {
-            let listed = Listed::scan(state, table, &[], range, limit)?;
-            cut = cut.into_iter().chain(listed.cut_at().cloned()).min();
-            rows.extend(listed.rows);
+            let groups = catalog.copied_groups(pass.plan, position);
+            let groups = groups.map(|store| (store.id, Group::source_key(table, &[])));
+            for (table, prefix) in groups.chain([(table, Vec::new())]) {
+                let listed = Listed::scan(state, table, &prefix, range, limit)?;
+                cut = cut.into_iter().chain(listed.cut_at().cloned()).min();
+                rows.extend(listed.rows);
+            }
         }
     }
     Ok(Listed {

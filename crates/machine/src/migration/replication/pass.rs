@@ -38,7 +38,8 @@ impl Pass<'_> {
         self.origin.is_reverse
     }
 
-    /// Returns whether local rows can have records. A reverse migration records only which rows lack their main part.
+    /// Returns whether local rows can have records. A reverse migration records only the rows whose main part is missing
+    /// or has expired.
     pub(super) fn has_records(&self) -> bool {
         let mapping = &self.state.mapping;
         !self.is_reverse() || !mapping.moves.is_empty() || mapping.tables.iter().any(|rules| !rules.map.is_empty())

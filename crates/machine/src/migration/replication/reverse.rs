@@ -67,7 +67,7 @@ impl Batch<'_> {
             let is_recreated = matches!(cause, UpdateCause::Changed { is_recreated: true, .. });
             for old in old_outputs {
                 let is_replaced = !is_recreated && claims[first_claim..].iter().any(|new| new.output.replaces(&old));
-                if !is_replaced && !self.outlives_source(*position, cause, &old)? {
+                if !is_replaced && !self.outlives_source(update, &old)? {
                     self.release(*position, key, &old)?;
                     recreated.extend(is_recreated.then_some(old.row));
                 }

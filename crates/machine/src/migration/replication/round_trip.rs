@@ -55,7 +55,7 @@ impl Inverse {
 
 impl Mapping {
     /// Returns the source table of each move that has a key program in either direction.
-    pub(super) fn key_moves(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn key_moves(&self) -> impl Iterator<Item = &str> {
         let moves = self.moves.iter().zip(self.directed_moves());
         let moves = moves.filter(|(one, _)| one.forward.key.is_some() || one.back.key.is_some());
         moves.map(|(_, directed)| directed.source)

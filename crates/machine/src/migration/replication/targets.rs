@@ -154,6 +154,12 @@ impl Batch<'_> {
     pub(super) fn claim(&mut self, claim: Claim) -> Result<(), Fault> {
         let (position, key, id) = (claim.position, &claim.key, &claim.output.row);
         let (retains_values, shares_expiry) = (self.pass.retains_values, self.shares_expiry(&claim));
+        if retains_values {
+            self.claimed
+                .entry((position, key.clone()))
+                .or_default()
+                .push(id.clone());
+        }
         let local = self.local_row(id, position, key)?;
         local.is_claimed = true;
         (local.part_times).extend(shares_expiry.then_some(claim.mapped.image.expires_at));
@@ -236,8 +242,8 @@ impl Batch<'_> {
         Ok(is_outdated)
     }
 
-    /// Writes all affected rows, and then updates the indexes once.
-    pub(super) fn write_rows(&mut self, updates: &[Update]) -> Result<(), Fault> {
+    /// Writes all affected rows. [`Batch::index_rows`] must follow.
+    pub(super) fn write_rows(&mut self) -> Result<(), Fault> {
         let rows = std::mem::take(&mut self.rows);
         for (id, local) in &rows {
             if self.pass.is_reverse() {
@@ -246,7 +252,13 @@ impl Batch<'_> {
                 self.write_owned_row(id, local)?;
             }
         }
-        let pass = self.pass;
+        self.rows = rows;
+        Ok(())
+    }
+
+    /// Updates the indexes once for all written rows.
+    pub(super) fn index_rows(&mut self, updates: &[Update]) -> Result<(), Fault> {
+        let (pass, rows) = (self.pass, std::mem::take(&mut self.rows));
         let unskipped = updates.iter().find(|one| !pass.is_skipped(one.position, &one.key));
         match unskipped.or(updates.first()) {
             Some(first) => self.check_indexes(&rows, first),
@@ -296,10 +308,15 @@ impl Batch<'_> {
     fn overwrite_row(&mut self, id: &RowId, local: &LocalRow) -> Result<(), Fault> {
         let hash = self.store(id, local)?;
         if self.pass.has_records() {
-            self.record(id)?.target = local.row.lacks_main_part.then(|| TargetRecord {
+            let target = &mut self.record(id)?.target;
+            let survivor = target
+                .take()
+                .filter(|it| it.has_lost_parts && it.hash == hash && !local.is_claimed);
+            let partial = local.row.lacks_main_part.then(|| TargetRecord {
                 lacks_main_part: true,
                 ..TargetRecord::default()
             });
+            *target = partial.or(survivor);
         }
         if let Some(target) = self.totals(id.0) {
             let before = local.stored.as_ref().map(|stored| stored.hash(&id.1));
@@ -363,7 +380,11 @@ impl Batch<'_> {
             self.context.retain_original(table, key, *shape, Some(document))?;
         }
         if !local.displaced.is_empty() {
-            self.context.displace_own(table, key, &local.displaced)?;
+            self.context.displace_own(table, key, table, &local.displaced)?;
+        }
+        for (_, space, part) in self.displaced_parts.iter().filter(|(main, ..)| main == id) {
+            let (origin, part) = (self.pass.origin.table_of(*space), Item::whole(Some(part.clone())));
+            self.context.displace_own(table, key, origin, &[part])?;
         }
         Ok(written)
     }

@@ -243,7 +243,10 @@ impl Machine {
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
                 Some((&KAFKA, key)) => self.adopt_kafka_state(key, &row.value, returns, world)?,
-                Some((&REMAINDERS, _)) => self.adopt_remainder(takeover, row, world)?,
+                Some((&REMAINDERS, _)) => {
+                    self.adopt_remainder(takeover, row, world)?;
+                    self.adopt_mapped_value(takeover.plan.cluster, row, world)?;
+                }
                 Some((&ACCESS, _)) => {
                     // An undecodable access state grants nothing.
                     if let Ok(access) = Access::from_bytes(&row.value) {
@@ -254,6 +257,7 @@ impl Machine {
             }
             replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, &row.key, None)?;
         }
+        world.converter.end_entry();
         self.timer_next = timers::next_due(&*world.txn)?;
         Ok(all)
     }

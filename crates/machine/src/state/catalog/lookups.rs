@@ -36,6 +36,15 @@ impl Catalog {
         self.applications.get(TRANSFORM)?.versions.get(&contract.transform?)
     }
 
+    /// Returns the version of the transform application that runs the jq programs of moves. Moves that came from another
+    /// cluster belong to no version of this one, and use the active transform application.
+    pub(crate) fn transform_for(&self, name: &str, moving: &RunningMoves) -> Option<&ApplicationVersion> {
+        if moving.to == Version::default() {
+            return self.active_version(TRANSFORM);
+        }
+        self.transform_of(self.contract(name, moving.to)?)
+    }
+
     /// Returns whether a version is retired.
     #[must_use]
     pub fn is_retired(&self, name: &str, version: Version) -> bool {

@@ -54,7 +54,8 @@ impl Catalog {
 
     /// Returns whether the cluster has had a feature ever since the entry `switch`, which is `None` for a change that
     /// has not taken effect yet.
-    fn has_had_since(&self, feature: Feature, switch: Option<Index>) -> bool {
+    #[must_use]
+    pub fn has_had_since(&self, feature: Feature, switch: Option<Index>) -> bool {
         if !self.has(feature) {
             return false;
         }

@@ -1,7 +1,8 @@
 //! Transfer of the groups of reverted moves. See `transfer.rs`.
 //!
-//! The target lacks the version that declared the moves, so they are sent without their programs. The first write to a
-//! source row then anchors its group, and the next version with that layout decides which values were overwritten.
+//! The target lacks the version that declared the moves, so it cannot run their queries and conversions. The first write
+//! to a source row of such a move anchors its group, and the next version with that layout decides which values were
+//! overwritten.
 
 use bytes::Bytes;
 
@@ -10,10 +11,7 @@ use super::{Contents, Store};
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
 use crate::tables::model::remainders::rows::{Displaced, Group};
-use crate::{
-    Catalog, ClusterId, MoveProgram, RunningMoves, Shape, StateError, StateRead, Stop, TableId, Version, record,
-    variants,
-};
+use crate::{Catalog, ClusterId, RunningMoves, Shape, StateError, StateRead, Stop, TableId, Version, record, variants};
 
 /// One record, with the layout that identifies its store. Table ids are those of the sending cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,17 +72,11 @@ impl Catalog {
     }
 }
 
-/// Returns moves that have the same layout, but whose programs fail instead of running another version's code.
-fn without_programs(mut moving: RunningMoves) -> RunningMoves {
+/// Returns moves that have the same layout, but whose queries and conversions fail instead of running another version's code.
+fn without_version(mut moving: RunningMoves) -> RunningMoves {
     (moving.to, moving.links) = (Version::default(), TableId(0));
     for one in &mut moving.moves {
         one.to = TableId(0);
-        let directions = [&mut one.spec.forward, &mut one.spec.back];
-        for program in directions.into_iter().flat_map(|it| [&mut it.key, &mut it.document]) {
-            if let Some(MoveProgram::Jq { text }) = program {
-                text.clear();
-            }
-        }
     }
     moving
 }
@@ -118,7 +110,7 @@ impl SentGroups {
         Ok(Some(SentGroups {
             table: groups.table.clone(),
             version: groups.version,
-            moves: without_programs(moves.clone()),
+            moves: without_version(moves.clone()),
             shapes: sources.into_iter().map(|(_, shape)| shape).collect(),
             record,
         }))
@@ -134,7 +126,8 @@ impl SentGroups {
             ids.push((std::mem::replace(&mut one.from, own), own));
         }
         if let SentRecord::Group { group, .. } = &mut self.record {
-            let anchored = group.anchor.iter_mut().flatten().map(|row| &mut row.table);
+            let anchored = group.anchor.iter_mut().chain(&mut group.detours);
+            let anchored = anchored.flatten().map(|row| &mut row.table);
             for table in group.sources.iter_mut().map(|(table, _)| table).chain(anchored) {
                 *table = ids.iter().find(|(sent, _)| sent == table)?.1;
             }

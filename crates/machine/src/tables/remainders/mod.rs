@@ -3,6 +3,7 @@
 //! Commands maintain the records (`command::context`). This module creates and removes their stores as changes
 //! progress, and lists their contents.
 
+mod copies;
 pub(crate) mod fields;
 pub(crate) mod foreign;
 mod group_transfer;

@@ -35,7 +35,8 @@ impl Machine {
         for store in catalog.stores(name) {
             let is_open_marker = store.is_marker() && !store.is_closed_marker();
             let is_complete = |it: &Conversion| it.done.is_some() && it.failed == 0;
-            if store.is_foreign || is_open_marker || is_converting(&catalog, name, store, is_complete) {
+            let is_migrated = store.is_foreign || catalog.is_receiving(store);
+            if is_migrated || is_open_marker || is_converting(&catalog, name, store, is_complete) {
                 needed.push(store);
             } else if Totals::load(state, store.id)?.records == 0 {
                 empty.push(store);

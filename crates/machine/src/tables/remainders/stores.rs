@@ -17,6 +17,7 @@ pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Versi
         version,
         contents,
         is_foreign: false,
+        copied_from: None,
     };
     catalog.table_next.0 += 1;
     catalog
@@ -114,7 +115,7 @@ pub(crate) fn open_shapes(catalog: &mut Catalog, name: &str) {
             };
             let known = stores_mut(catalog, name).find(|store| store.contents == contents);
             match known {
-                Some(store) => store.version = version,
+                Some(store) => (store.version, store.copied_from) = (version, None),
                 None => drop(add(catalog, name, &table.name, version, contents)),
             }
         }
@@ -218,6 +219,7 @@ pub(crate) fn switch_moves(catalog: &mut Catalog, name: &str, moving: &RunningMo
         } = &mut store.contents
         {
             (*moves, store.version) = (moves_into(moving, *target), moving.to);
+            store.copied_from = None;
         }
     }
 }

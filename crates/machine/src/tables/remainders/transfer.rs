@@ -8,16 +8,17 @@ use bytes::Bytes;
 use super::foreign::Declaration;
 use super::group_transfer::SentGroups;
 use super::{Contents, Purpose, Store, stores};
-use crate::command::context::Tables;
+use crate::command::context::{RowId, Tables};
 use crate::log::codec::Codec;
 use crate::migration::model::mapping::Mapping;
+use crate::migration::model::replication::Replication;
 use crate::state::machine::{Machine, World};
 use crate::state::system::decode;
 use crate::tables::batch::next_rows;
 use crate::tables::model::remainders::rows::{Displaced, RECORD, Record, Remainder};
 use crate::{
-    Catalog, ClientStateRow, ClusterId, Conversion, Feature, RowSchema, Shape, StateError, StateRead, Stop, TableId,
-    Takeover, Version, limits, variants,
+    Catalog, ClientStateRow, ClusterId, Conversion, Feature, RowSchema, Serving, Shape, StateError, StateRead, Stop,
+    TableId, Takeover, Version, limits, record, variants,
 };
 
 /// The first byte of the keys of these rows in the client state. The application and the table follow, each terminated
@@ -34,6 +35,8 @@ enum Sent {
     Table {
         active: Shape,
         is_converting: bool,
+        /// Whether stores are omitted because the receiver has their values.
+        is_partial: bool,
     },
     Reverted {
         active: Shape,
@@ -43,8 +46,7 @@ enum Sent {
         remainder: Remainder,
     },
     Displaced {
-        key: Bytes,
-        displaced: Displaced,
+        sent: SentDisplaced,
     },
     /// A marker of the active shape. Its fields arrive with the rows.
     Fields {
@@ -63,13 +65,39 @@ enum Sent {
     },
 }
 variants!(Sent {
-    1 Table { active, is_converting },
+    1 Table { active, is_converting, is_partial },
     2 Reverted { active, shape, version, key, remainder },
-    3 Displaced { key, displaced },
+    3 Displaced { sent },
     4 Fields { active, version, schema, superseded },
     5 Moved { sent },
     6 Schema { declared },
 });
+
+/// A displaced value, with the row that it belongs to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SentDisplaced {
+    pub(crate) key: Bytes,
+    /// The row's shape and document, if the receiver may need them to compute its own key for the row.
+    pub(crate) row: Option<(Shape, Bytes)>,
+    pub(crate) displaced: Displaced,
+}
+record!(SentDisplaced { key, row, displaced });
+
+/// Returns the application, the table and the value if a row of client state is a displaced value.
+pub(crate) fn displaced_value(row: &ClientStateRow) -> Option<(&str, &str, SentDisplaced)> {
+    match parse(row)? {
+        (name, table, Sent::Displaced { sent }) => Some((name, table, sent)),
+        _ => None,
+    }
+}
+
+/// Returns whether a reverse migration may store an application's rows under other keys.
+fn may_change_keys(catalog: &Catalog, name: &str) -> bool {
+    let is_own = |it: &&Replication| catalog.origins.get(&it.origin).is_some_and(|it| it.application == name);
+    let mut earlier = catalog.replications.values().filter(is_own).peekable();
+    catalog.records_for_revert(name)
+        && (earlier.peek().is_none() || earlier.any(|it| it.mapping.key_moves().next().is_some()))
+}
 
 /// Returns the application, table and value of a row of client state.
 fn parse(row: &ClientStateRow) -> Option<(&str, &str, Sent)> {
@@ -78,7 +106,7 @@ fn parse(row: &ClientStateRow) -> Option<(&str, &str, Sent)> {
     Some((name()?, name()?, Sent::from_bytes(&row.value).ok()?))
 }
 
-pub(super) fn active_table(catalog: &Catalog, name: &str, table: &str) -> Option<(TableId, Shape)> {
+pub(crate) fn active_table(catalog: &Catalog, name: &str, table: &str) -> Option<(TableId, Shape)> {
     let tables = Tables::of(catalog, name)?;
     Some((tables.id(table)?, tables.version.manifest.table(table)?.shape))
 }
@@ -149,14 +177,25 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
         return Ok(false);
     }
     let after = after.get(..CURSOR_BYTES_MAX).unwrap_or(after);
+    let receiver = match &catalog.cluster.service.serving {
+        Serving::Fenced { fence } => Some(fence.to),
+        _ => None,
+    };
     for (name, application) in &catalog.applications {
+        let needs_rows = may_change_keys(catalog, name);
+        let is_held = |store: &&Store| receiver.is_some() && catalog.holder_of(name, store) == receiver;
         for table in application.tables.keys() {
             let Some((id, active)) = active_table(catalog, name, table) else {
                 continue;
             };
             let first = [&[CLIENT_STATE_PREFIX], name.as_bytes(), &[0], table.as_bytes(), &[0]].concat();
-            let is_converting = catalog.has_unconverted_remainders(name, table);
-            if first.as_slice() > after && !add(first.clone(), Sent::Table { active, is_converting }.to_bytes()) {
+            let (held, stores): (Vec<_>, Vec<_>) = catalog.sent_stores(name, table).partition(is_held);
+            let header = Sent::Table {
+                active,
+                is_converting: catalog.has_unconverted_remainders(name, table),
+                is_partial: !held.is_empty(),
+            };
+            if first.as_slice() > after && !add(first.clone(), header.to_bytes()) {
                 return Ok(true);
             }
             let second = [&first[..], &[0]].concat();
@@ -168,7 +207,7 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
             }
             // A concurrent conversion can displace values, so the displaced ones are read last.
             let prefix = |it: &Store| [&first[..], &[it.is_displaced().into()], &it.id.0.to_be_bytes()].concat();
-            let mut stores: Vec<_> = catalog.sent_stores(name, table).map(|it| (prefix(it), it)).collect();
+            let mut stores: Vec<_> = stores.into_iter().map(|it| (prefix(it), it)).collect();
             stores.sort_by(|one, other| one.0.cmp(&other.0));
             for (prefix, store) in stores {
                 if let Some(marker) = sent_marker(store, active)
@@ -186,7 +225,7 @@ pub(crate) fn export(catalog: &Catalog, state: &dyn StateRead, after: &[u8], add
                 let show =
                     |record: &Bytes, value: &[u8]| match SentGroups::of(catalog, state, name, store, record, value)? {
                         Some(sent) => Ok(Sent::Moved { sent }),
-                        None => sent_record(state, store, (id, active), record, value),
+                        None => sent_record(state, store, (id, active), needs_rows, record, value),
                     };
                 if export_store(state, store, start, &show, &mut add)? {
                     return Ok(true);
@@ -227,13 +266,17 @@ fn sent_record(
     state: &dyn StateRead,
     store: &Store,
     (table, active): (TableId, Shape),
+    needs_row: bool,
     record: &Bytes,
     value: &[u8],
 ) -> Result<Sent, StateError> {
     let Some(shape) = store.shape() else {
         let key = Bytes::copy_from_slice(Displaced::row_key(record).unwrap_or_default());
         let displaced = decode(record, value)?;
-        return Ok(Sent::Displaced { key, displaced });
+        let row = if needs_row { state.get(table, &key)? } else { None };
+        let row = row.map(|row| (row.shape, row.document));
+        let sent = SentDisplaced { key, row, displaced };
+        return Ok(Sent::Displaced { sent });
     };
     let (key, version) = (record.slice(1..), store.version);
     let mut remainder: Remainder = decode(record, value)?;
@@ -322,7 +365,9 @@ impl Machine {
             return Ok(());
         };
         match sent {
-            Sent::Table { active, .. } if active == own && takeover.is_reverse() && takeover.has_client_state => {
+            Sent::Table { active, is_partial, .. }
+                if active == own && !is_partial && takeover.is_reverse() && takeover.has_client_state =>
+            {
                 self.discard_outdated_stores(takeover.plan.cluster, name, table);
                 Ok(())
             }
@@ -342,9 +387,8 @@ impl Machine {
                 let store = self.open_store(name, table, version, contents);
                 self.store_record(name, &store, &Remainder::key(&key), &remainder, world)
             }
-            Sent::Displaced { key, displaced } if world.txn.get(rows_of, &key)?.is_some() => {
-                let store = self.open_store(name, table, Version::default(), Contents::Displaced { rows_of });
-                self.store_record(name, &store, &displaced.key(&key), &displaced, world)
+            Sent::Displaced { sent } if world.txn.get(rows_of, &sent.key)?.is_some() => {
+                self.adopt_displaced(name, RowId::new(table, rows_of, &sent.key), &sent.displaced, world)
             }
             Sent::Fields {
                 active,
@@ -371,6 +415,30 @@ impl Machine {
         }
     }
 
+    /// Stores a displaced value of the source with the local row `at`.
+    pub(crate) fn adopt_displaced(
+        &mut self,
+        name: &str,
+        at: RowId<'_>,
+        displaced: &Displaced,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let store = self.open_store(
+            name,
+            at.table,
+            Version::default(),
+            Contents::Displaced { rows_of: at.id },
+        );
+        let key = displaced.key(at.key);
+        // If the reverse migration displaces this version's values here, the source's copy of one cannot be newer.
+        let is_merged = |it: &Store| it.is_foreign && !it.is_marker() && it.rows_of() == Some(at.id);
+        let is_own = self.catalog.active_version(name).map(|it| it.manifest.version) == Some(displaced.version);
+        if is_own && self.catalog.stores(name).iter().any(is_merged) && world.txn.get(store.id, &key)?.is_some() {
+            return Ok(());
+        }
+        self.store_record(name, &store, &key, displaced, world)
+    }
+
     /// Discards the values from the period in which this cluster last served. The source may have changed or purged them.
     fn discard_outdated_stores(&mut self, source: ClusterId, name: &str, table: &str) {
         let catalog = &self.catalog;
@@ -388,7 +456,7 @@ impl Machine {
 
     /// Records a finished conversion for a table that has never needed one. The store of a shape can be purged or
     /// removed only after its table's conversion.
-    fn mark_converted(&mut self, name: &str, table: &str, shape: Shape) {
+    pub(super) fn mark_converted(&mut self, name: &str, table: &str, shape: Shape) {
         if conversion(&self.catalog, name, table).is_none() {
             let mut finished = Conversion::begin(shape, self.position.time, None);
             finished.done = Some(self.position.time);

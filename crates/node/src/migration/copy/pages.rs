@@ -8,7 +8,7 @@ use environment::Instant;
 use machine::log::codec::Codec;
 use machine::migration::model::journal::{JournalPosition, PageRequest, PageStatus, SourcePage};
 use machine::migration::model::replication::{Replicate, Replication};
-use machine::{Body, Catalog, ChangeId, Index, PlanMigration, Subject};
+use machine::{Body, Catalog, ChangeId, Feature, Index, PlanMigration, Subject};
 use tracing::{debug, info};
 
 use super::{Copier, Job, Reader};
@@ -86,9 +86,12 @@ impl Copier {
 
     async fn fetch(&self, source: &Admin, plan: &PlanMigration, request: PageRequest) -> Result<Fetched, Error> {
         let requested_at = self.watch.now();
-        let encoded = source
-            .journal_page(&plan.application, request.to_bytes().into())
-            .await?;
+        let (application, body) = (&plan.application, request.to_bytes().into());
+        let encoded = if plan.follow && self.watch.catalog().has(Feature::Remainders) {
+            source.journal_page_with_remainders(application, body).await?
+        } else {
+            source.journal_page(application, body).await?
+        };
         let page = SourcePage::from_bytes(&encoded)
             .map_err(|error| Error::Blocked(format!("the source sent a page that cannot be decoded: {error}")))?;
         Ok(Fetched {
@@ -233,7 +236,15 @@ mod tests {
             shape: Shape(1),
             digest: None,
             digest_at_switch: None,
-            rows: vec![(Bytes::from("b"), SourceRow { image, hash: 0 })],
+            rows: vec![(
+                Bytes::from("b"),
+                SourceRow {
+                    image,
+                    hash: 0,
+                    later: None,
+                    has_expired: None,
+                },
+            )],
             is_scanned,
         };
         SourcePage {

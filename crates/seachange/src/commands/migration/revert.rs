@@ -9,7 +9,7 @@ use client::wire::{
 };
 use environment::Environment;
 use machine::migration::model::assessment::Finding;
-use machine::{DOCUMENTS, TRANSFORM};
+use machine::{DOCUMENTS, Feature, Level, TRANSFORM};
 
 use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
@@ -183,16 +183,29 @@ async fn layout_warnings(admin: &Admin, id: u64, options: &RevertRequest, enviro
     let Ok(Ok(mut dry_run)) = dry_run.await else {
         return TakeoverDryRun::default();
     };
-    let codes = [Finding::LATER_VALUES, Finding::LOSSY_LAYOUTS, Finding::REMAINDERS];
+    let codes = [
+        Finding::LATER_VALUES,
+        Finding::LOSSY_LAYOUTS,
+        Finding::REMAINDERS,
+        Finding::PARTIAL_ROWS,
+        Finding::RETAINED_ROWS,
+    ];
     dry_run
         .findings
         .retain(|it| it.status == TakeoverFindingStatus::Warning && codes.contains(&it.code.as_str()));
     dry_run
 }
 
-/// Warns about each application that has returned to an earlier version, unless the dry run has done so. The revert has
-/// succeeded, so errors are ignored.
+/// Warns about each application that has returned to an earlier version without its values, unless the dry run has done
+/// so. The revert has succeeded, so errors are ignored.
 async fn report_earlier_versions(reverted: &Admin, serving: &Admin, reported: &TakeoverDryRun) {
+    let levels = futures::try_join!(reverted.level(), serving.level());
+    // `ready` is also false if the dry run has failed.
+    if reported.ready
+        && levels.is_ok_and(|(one, other)| Level(one.level.min(other.level)) >= Feature::Remainders.level())
+    {
+        return;
+    }
     let Ok((before, now)) = futures::try_join!(reverted.apps(), serving.apps()) else {
         return;
     };
@@ -210,8 +223,9 @@ async fn report_earlier_versions(reverted: &Admin, serving: &Admin, reported: &T
             && reported.findings.iter().all(|finding| finding.name != app.name)
         {
             output::progress(format!(
-                "warning: {} has returned from version {later} to version {earlier}. Any values that only version \
-                 {later} can represent stay in the other cluster, so keep it and do not finalize while you need them",
+                "warning: {} has returned from version {later} to version {earlier}. Values that only version {later} \
+                 can represent may exist only in the other cluster. Before you finalize, check that `seachange app \
+                 remainders` lists them",
                 output::one_line(&app.name)
             ));
         }

@@ -61,6 +61,9 @@ pub struct RemainderCounts {
     pub sources: BTreeMap<String, u16>,
     /// Whether the counts are incomplete, because rows are still being converted after a revert.
     pub converting: bool,
+    /// The id of the cluster that has these values in its rows, so that a cutover back to it need not transfer them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_by: Option<String>,
 }
 
 /// The journal of one application, which records its changes for the clusters that migrate it.

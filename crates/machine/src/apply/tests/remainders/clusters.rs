@@ -125,6 +125,12 @@ impl Clusters {
         self.serving.run.control(Body::TrimStreams(TrimStreams { starts }));
     }
 
+    /// Finalizes the last cutover, and discards the following cluster.
+    pub(super) fn into_serving(mut self) -> Shop {
+        self.finalize();
+        self.serving
+    }
+
     pub(super) fn finalize(&mut self) {
         let mut changes = self.serving.catalog().changes.iter();
         let (&takeover, _) = changes

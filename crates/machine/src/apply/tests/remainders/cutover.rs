@@ -11,30 +11,30 @@ fn convert(to: u16, row: &Value) -> Value {
     }
 }
 
-fn clusters_at(levels: [Level; 2], layouts: [&Layout; 2]) -> Clusters {
+pub(super) fn clusters_at(levels: [Level; 2], layouts: [&Layout; 2]) -> Clusters {
     let migrate = Rc::new(|_, (_, to), row: Value| Some(convert(to, &row)));
-    let program = Rc::new(|name: &str, input: Value| convert(name.parse().unwrap(), &input["document"]));
+    let program = Rc::new(|name: &str, input: Value| convert(name[1..].parse().unwrap(), &input["document"]));
     Clusters::new(levels, layouts, migrate, program)
 }
 
-fn first() -> Layout {
+pub(super) fn first() -> Layout {
     Layout::new(&[table("orders", 1, &[])], &[])
 }
 
-fn reshaped() -> Layout {
+pub(super) fn reshaped() -> Layout {
     Layout::new(&[table("orders", 2, &[1])], &[])
 }
 
-fn moved() -> Layout {
-    let one = table_move("orders", "orders", programs("", "2"), programs("", "1"));
+pub(super) fn moved() -> Layout {
+    let one = table_move("orders", "orders", programs("", "v2"), programs("", "v1"));
     Layout::new(&[table("orders", 1, &[])], &[one])
 }
 
-fn old(status: &str, n: u64, price: u64) -> Value {
+pub(super) fn old(status: &str, n: u64, price: u64) -> Value {
     json!({"status": status, "n": n, "price": price})
 }
 
-fn new(status: &str, n: u64, currency: &str) -> Value {
+pub(super) fn new(status: &str, n: u64, currency: &str) -> Value {
     json!({"status": status, "n": n, "currency": currency})
 }
 
@@ -285,7 +285,7 @@ fn permanent_part_outlives_its_main_part() {
         clusters.serving.rows("codes"),
         json!({"expired": {"code": 5}, "reused": {"code": 6}})
     );
-    assert_eq!(clusters.serving.retained(Purpose::Displaced), ["reused/code=5"]);
+    assert_eq!(clusters.serving.retained(Purpose::Displaced), [r#"reused={"code":5}"#]);
 }
 
 #[test]
@@ -295,7 +295,8 @@ fn upgrade_of_the_source_overwrites_no_value() {
     clusters.serving.put("orders", "a", new("open", 1, "JPY"));
     clusters.switch();
     clusters.serving.upgrade(&reshaped());
-    clusters.serving.put("orders", "a", new("open", 2, "USD"));
+    clusters.serving.settle();
+    assert_eq!(clusters.serving.rows("orders")["a"], new("open", 1, "JPY"));
     clusters.switch();
-    assert_eq!(clusters.serving.rows("orders")["a"], new("open", 2, "JPY"));
+    assert_eq!(clusters.serving.rows("orders")["a"], new("open", 1, "JPY"));
 }

@@ -1,6 +1,7 @@
 //! Tests that reverts lose nothing, with an application whose conversions each test defines.
 
 mod checks;
+mod cluster_revert;
 mod clusters;
 mod cutover;
 mod layouts;

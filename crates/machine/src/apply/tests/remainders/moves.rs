@@ -293,3 +293,30 @@ fn dry_run_warns_of_a_converted_part() {
     layout.tables = vec![table("users", 2, &[1])];
     assert_eq!(warnings(&shop(&["users", "codes"]), layout), ["moves"]);
 }
+
+#[test]
+fn duplicate_row_without_source_is_displaced() {
+    for is_backfilled in [false, true] {
+        let (mut shop, mut layout) = (shop(&["users"]), rekeyed());
+        layout.contract.indexes.push(TableIndex {
+            name: "mail".into(),
+            table: "users".into(),
+            fields: vec!["/mail".into()],
+            unique: true,
+        });
+        shop.upgrade(&layout);
+        shop.put("users", "orphan", json!({"mail": "m"}));
+        shop.revert();
+        shop.plan(&layout);
+        if is_backfilled {
+            shop.settle();
+        }
+        let later = json!({"id": "1", "uuid": "u1", "mail": "m"});
+        shop.put("users", "1", later.clone());
+        shop.step(Step::Switch);
+        shop.revert();
+        shop.deploy(&layout);
+        assert_eq!(shop.rows("users"), json!({"u1": later}));
+        assert_eq!(shop.retained(Purpose::Displaced), [r#"u1/orphan={"mail":"m"}"#]);
+    }
+}

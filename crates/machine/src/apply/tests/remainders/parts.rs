@@ -229,7 +229,12 @@ fn check_clusters(mut plan: Plan, operations: &[Operation]) -> Result<(), TestCa
         }
         agrees(&clusters.serving, plan, is_new, &entities)?;
     }
-    Ok(())
+    if is_new {
+        clusters.switch();
+    }
+    let mut shop = clusters.into_serving();
+    shop.upgrade(&plan.layout());
+    agrees(&shop, plan, true, &entities)
 }
 
 /// Applies writes to the model, and returns the equivalent command.

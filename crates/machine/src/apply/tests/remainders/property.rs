@@ -306,7 +306,7 @@ fn check_clusters(level: Level, generations: Vec<Generation>, operations: &[Oper
     let has_conversion = matches!(generations[0].notation, Notation::Shape | Notation::RenameWithShape);
     let (migrate, program) = Model::code(generations);
     let mut clusters = Clusters::new([level; 2], [&model.layout, &model.next_layout()], migrate, program);
-    let mut is_rescanned = false;
+    let (mut is_rescanned, mut old_writes) = (false, BTreeMap::<_, usize>::new());
     for operation in operations.iter().chain(&[Operation::Advance, Operation::Advance]) {
         match operation {
             Operation::Advance | Operation::Trap(..) => {
@@ -323,6 +323,9 @@ fn check_clusters(level: Level, generations: Vec<Generation>, operations: &[Oper
                 clusters.serving.run.time = clusters.serving.run.time.max(clusters.following.run.time);
                 std::mem::swap(&mut model.shop, &mut clusters.serving);
                 let is_update = matches!(write, Operation::Set { key, .. } if model.rows.contains_key(key));
+                if let (Operation::Set { key, field, .. }, 0) = (write, model.side()) {
+                    *old_writes.entry((*key, *field)).or_default() += 1;
+                }
                 model.perform(write);
                 std::mem::swap(&mut model.shop, &mut clusters.serving);
                 if std::mem::take(&mut is_rescanned) && is_update {
@@ -335,7 +338,19 @@ fn check_clusters(level: Level, generations: Vec<Generation>, operations: &[Oper
         model.agrees()?;
         std::mem::swap(&mut model.shop, &mut clusters.serving);
     }
-    Ok(())
+    // The first cluster must be able to upgrade without the second.
+    if model.side() == 1 {
+        clusters.switch();
+    }
+    let time = clusters.serving.run.time.max(clusters.following.run.time);
+    (model.shop, model.stage) = (clusters.into_serving(), None);
+    model.shop.run.time = time;
+    // It lacks the conversions, so it cannot evaluate every value that a field has had.
+    for ((key, _), _) in old_writes.into_iter().filter(|(_, count)| has_conversion && *count > 1) {
+        model.perform(&Operation::Delete(key));
+    }
+    (0..2).for_each(|_| model.perform(&Operation::Advance));
+    model.agrees()
 }
 
 fn generations() -> impl Strategy<Value = Vec<Generation>> {

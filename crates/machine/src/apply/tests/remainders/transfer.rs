@@ -52,9 +52,9 @@ impl Shop {
     }
 
     fn decide(&mut self, body: Body) -> Result<Index, &'static str> {
-        match self.run.control(body) {
-            Decision::Done { index } => Ok(index),
-            Decision::Refused { code, .. } => Err(code),
+        match self.apply(body) {
+            Output::Decision(Decision::Done { index }) => Ok(index),
+            Output::Decision(Decision::Refused { code, .. }) => Err(code),
             other => panic!("{other:?}"),
         }
     }

@@ -15,12 +15,14 @@ impl CommandContext<'_> {
             if value.is_none() || value != self.unique_value(id, &keys[1])? {
                 continue;
             }
-            for key in &keys {
+            for (key, rival) in keys.iter().zip(keys.iter().rev()) {
                 let at = RowId::new(&index.spec.table, index.rows_of, key);
-                if let Some(row) = self.row(at.id, key)?
-                    && self.displace_fields(at, index.shape, &index.spec.fields)?
+                if self.row(at.id, key)?.is_some()
+                    && self.displace_fields(at, index.shape, &index.spec.fields, rival)?
                 {
-                    self.reindex_row(at.id, key, &row).map_err(Misuse::Stop)?;
+                    if let Some(row) = self.row(at.id, key)? {
+                        self.reindex_row(at.id, key, &row).map_err(Misuse::Stop)?;
+                    }
                     break;
                 }
             }

@@ -8,9 +8,10 @@ use super::DirectedMove;
 use super::groups::orphan;
 use crate::command::context::CommandContext;
 use crate::command::context::remainders::attempt;
+use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::patch::{self, Item};
 use crate::tables::model::remainders::rows::{Expiry, Group, Source};
-use crate::{Misuse, RunningMoves};
+use crate::{Misuse, RunningMoves, TimeMs};
 
 impl<'a> CommandContext<'a> {
     /// Replaces the groups of the target rows `written`, and of all target rows that share a source row with them. All
@@ -48,9 +49,21 @@ impl<'a> CommandContext<'a> {
             return Ok(Some(key.clone()));
         }
         let place = self.linked_key(directed, key)?;
-        let sources = vec![(one.from, key.clone())];
-        if place.is_none()
-            && let Some(key) = self.derived_key(directed, key)?
+        if place.is_none() {
+            self.record_absence(store, directed, key)?;
+        }
+        Ok(place)
+    }
+
+    /// Records that a source row has no target row, if the move would create one.
+    pub(super) fn record_absence(
+        &mut self,
+        store: &Store,
+        directed: DirectedMove<'a>,
+        key: &Bytes,
+    ) -> Result<(), Misuse> {
+        let sources = vec![(directed.stored_move().from, key.clone())];
+        if let Some(key) = self.derived_key(directed, key)?
             && attempt(self.derived_document(directed, &sources))?.flatten().is_some()
         {
             let items = vec![Item::whole(None)];
@@ -64,7 +77,7 @@ impl<'a> CommandContext<'a> {
                 },
             )?;
         }
-        Ok(place)
+        Ok(())
     }
 
     fn capture_group(&mut self, directed: DirectedMove<'a>, place: Bytes) -> Result<(), Misuse> {
@@ -80,6 +93,20 @@ impl<'a> CommandContext<'a> {
         if actual.is_some() && !self.any_exists(&sources)? {
             self.copy_displaced_values(directed.target(&place), orphan(store, &place))?;
         }
+        let expires_at = self.expiry_of(table, &place)?;
+        let group = self.group_for(directed, place, sources, actual, expires_at)?;
+        self.insert_group(store, &group)
+    }
+
+    /// Returns the difference between the target row `place`, and the result of moving `sources`.
+    pub(super) fn group_for(
+        &mut self,
+        directed: DirectedMove<'a>,
+        place: Bytes,
+        sources: Vec<Source>,
+        actual: Option<Bytes>,
+        expires_at: Option<TimeMs>,
+    ) -> Result<Group, Misuse> {
         let derived = attempt(self.derived_document(directed, &sources))?.flatten();
         let mut is_pinned = false;
         for one in directed.sharing_target().filter(|one| one.stored_move().is_linked) {
@@ -91,18 +118,16 @@ impl<'a> CommandContext<'a> {
             }
         }
         let expiry = Expiry {
-            actual: self.expiry_of(table, &place)?,
+            actual: expires_at,
             derived: self.derived_expiry(directed, &sources)?,
         };
-        let group = Group {
+        Ok(Group {
             key: place,
             is_pinned,
             sources,
             items: patch::difference(actual.as_deref(), derived.as_deref()),
             expiry: (actual.is_some() && expiry.actual != expiry.derived).then_some(expiry),
-            anchor: None,
-            is_rewritten: false,
-        };
-        self.insert_group(store, &group)
+            ..Group::default()
+        })
     }
 }

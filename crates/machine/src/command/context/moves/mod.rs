@@ -2,6 +2,7 @@
 //! the tables of the previous version.
 
 mod capture;
+mod copies;
 mod expiry;
 mod groups;
 mod partial;
@@ -28,6 +29,7 @@ use crate::{
     Unconverted, limits,
 };
 
+pub(crate) use copies::CopiedRow;
 pub(super) use partial::PartChange;
 
 /// The facts about a command's writes that moves need in order to maintain remainders.
@@ -564,8 +566,7 @@ impl<'a> CommandContext<'a> {
                 .other_version(to)
                 .map(|version| run_query(version, self.converter, name, &input)),
             MoveProgram::Jq { text } => {
-                let contract = tables.contract_of(to);
-                let transform = contract.and_then(|contract| tables.catalog.transform_of(contract));
+                let transform = tables.catalog.transform_for(self.application(), directed.moving);
                 transform.map(|transform| crate::transform(transform, self.converter, text, &input))
             }
             // These programs produce documents, not keys.

@@ -132,6 +132,37 @@ impl<'a> CommandContext<'a> {
         let document = patch::restore(None, &group.items, &mut Vec::new());
         self.write_target(directed, &group.key, document)?;
         self.derive_expiry(directed, &group.key)?;
+        self.index_writes(false)?;
+        self.resolve_duplicates(directed.moving)
+    }
+
+    /// Turns a restored row that has no source row into a displaced value of the target row `rival`. Its key takes the
+    /// place of a field's name.
+    fn displace_orphan(
+        &mut self,
+        directed: DirectedMove<'a>,
+        store: &Store,
+        group: &Group,
+        rival: &[u8],
+    ) -> Result<(), Misuse> {
+        let item = patch::Item {
+            pointer: patch::pointer_to("", &String::from_utf8_lossy(&group.key)),
+            value: patch::restore(None, &group.items, &mut Vec::new()),
+        };
+        let (sources, mut holder) = (self.sources_of(directed, rival)?, orphan(store, rival));
+        for (table, key) in &sources {
+            if self.row(*table, key)?.is_some() {
+                holder = RowId::new(&store.table, *table, key);
+            }
+        }
+        for at in [holder, directed.target(rival)] {
+            self.copy_displaced_values(orphan(store, &group.key), at)?;
+            self.displace(at, &store.table, store.version, std::slice::from_ref(&item))?;
+        }
+        self.delete_displaced(store.id, &group.key)?;
+        self.remove_group(store, group)?;
+        self.write_target(directed, &group.key, None)?;
+        self.derive_expiry(directed, &group.key)?;
         self.index_writes(false)
     }
 
@@ -152,12 +183,12 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Displaces the values of a target row's group that affect any of `fields`, and queues the row for
-    /// [`Self::resolve_duplicates`]. Returns whether there were any. A row without a source row has nowhere to store
-    /// displaced values, so it blocks the switch instead.
+    /// [`Self::resolve_duplicates`]. Returns whether there were any. `rival` is the row with the same values.
     pub(in crate::command::context) fn displace_moved_fields(
         &mut self,
         at: RowId<'_>,
         fields: &[String],
+        rival: &[u8],
     ) -> Result<bool, Misuse> {
         let moving = self.tables.moving().filter(|it| !self.tables.propagates_back(it));
         let moves = moving.into_iter().flat_map(|it| DirectedMove::all(it, false));
@@ -165,6 +196,9 @@ impl<'a> CommandContext<'a> {
             let Some((store, mut group)) = self.group_store(directed).zip(self.group_at(directed, at.key)?) else {
                 break;
             };
+            if !self.any_exists(&group.sources)? {
+                return self.displace_orphan(directed, store, &group, rival).map(|()| true);
+            }
             let source = group.sources.iter().find(|it| it.0 == directed.stored_move().from);
             let Some((table, key)) = source.cloned() else {
                 continue;

@@ -6,9 +6,10 @@ use super::DirectedMove;
 use super::groups::orphan;
 use crate::command::context::remainders::attempt;
 use crate::command::context::{CommandContext, RowId};
+use crate::tables::model::remainders::anchors::{DETOURS_BYTES_MAX, is_detour};
 use crate::tables::model::remainders::rows::{Expiry, Group, Source, SourceRow};
 use crate::tables::model::remainders::{Store, patch};
-use crate::{Misuse, TableId, TimeMs};
+use crate::{Misuse, MoveProgram, TableId, TimeMs};
 
 /// A group whose values may have been overwritten.
 pub(crate) struct PendingGroup<'a> {
@@ -17,6 +18,8 @@ pub(crate) struct PendingGroup<'a> {
     group: Group,
     /// The source rows that the group's values refer to.
     before: Vec<SourceRow>,
+    /// The source rows before the write, if the group has an anchor.
+    stored: Vec<SourceRow>,
     /// The expiry time of the written row, if that is the reason for its deletion.
     expired: Option<TimeMs>,
 }
@@ -42,10 +45,8 @@ impl<'a> CommandContext<'a> {
                 continue;
             }
             if let Some(group) = self.group_of(store, at.id, at.key)? {
-                let before = match group.anchor.clone() {
-                    Some(anchor) => anchor,
-                    None => self.source_rows(directed, &group.sources)?,
-                };
+                let mut stored = self.source_rows(directed, &group.sources)?;
+                let before = group.anchor.clone().unwrap_or_else(|| std::mem::take(&mut stored));
                 let expired = if self.is_expired(at.id, at.key)? {
                     self.expiry_of(at.id, at.key)?
                 } else {
@@ -56,6 +57,7 @@ impl<'a> CommandContext<'a> {
                     directed,
                     group,
                     before,
+                    stored,
                     expired,
                 });
             }
@@ -127,6 +129,7 @@ impl<'a> CommandContext<'a> {
             directed,
             group,
             before,
+            stored: Vec::new(),
             expired: None,
         };
         self.reconcile(pending, false)
@@ -138,11 +141,13 @@ impl<'a> CommandContext<'a> {
             directed,
             mut group,
             before,
+            stored,
             ..
         } = pending;
         let mut after = self.source_rows(directed, &group.sources)?;
         self.remove_group(store, &group)?;
-        if after == before {
+        add_detour(&mut group, stored, &after);
+        if after == before && group.detours.is_empty() {
             group.anchor = None;
             return self.insert_group(store, &group);
         }
@@ -164,6 +169,10 @@ impl<'a> CommandContext<'a> {
             return self.insert_group(store, &group);
         }
         group.anchor = None;
+        if let Some((old, holder)) = old.clone().zip(after.first()) {
+            self.follow_detours(store, directed, &mut group, old, holder)?;
+        }
+        group.detours.clear();
         let mut holder = after.iter().find(|row| is_changed(row.table)).cloned();
         for one in changed.into_iter().filter(|one| one.stored_move().is_linked) {
             let is_routed = self.update_link(one, &mut group, &before, &after)?;
@@ -196,6 +205,25 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         self.insert_group(store, &group)
+    }
+
+    /// Displaces the values that a group's detours have overwritten. `anchored` is the document that its anchor gives.
+    fn follow_detours(
+        &mut self,
+        store: &Store,
+        directed: DirectedMove<'a>,
+        group: &mut Group,
+        anchored: Option<Bytes>,
+        holder: &SourceRow,
+    ) -> Result<(), Misuse> {
+        for detour in std::mem::take(&mut group.detours) {
+            if let Some(derived) = self.derive(directed, &detour)? {
+                let displaced = rebase_group(group, anchored.clone(), derived);
+                let at = RowId::new(&store.table, holder.table, &holder.key);
+                self.displace(at, &store.table, store.version, &displaced)?;
+            }
+        }
+        Ok(())
     }
 
     /// Changes the key of a group, or removes a source row from it, if that row's target key has changed. Returns
@@ -263,9 +291,19 @@ impl<'a> CommandContext<'a> {
         attempt((self.program_document(one, row)).and_then(|document| self.target_key(one, &row.key, &document)))
     }
 
+    /// Returns `false` if a move has a key program that this cluster cannot run.
+    fn has_key_program(&self, one: DirectedMove<'a>) -> bool {
+        match one.direction().key {
+            None => true,
+            Some(MoveProgram::Jq { .. }) => {
+                (self.tables.catalog.transform_for(self.application(), one.moving)).is_some()
+            }
+            Some(_) => self.tables.other_version(one.moving.to).is_some(),
+        }
+    }
+
     /// Returns the result of moving `rows` into an empty table, or `None` if a program fails or is missing.
     fn derive(&mut self, directed: DirectedMove<'a>, rows: &[SourceRow]) -> Result<Option<Option<Bytes>>, Misuse> {
-        let has_programs = self.tables.other_version(directed.moving.to).is_some();
         let mut derived = None;
         for one in directed.sharing_target() {
             let Some(row) = row_of(rows, one.stored_move().from) else {
@@ -274,12 +312,36 @@ impl<'a> CommandContext<'a> {
             let moved = (self.program_document(one, row))
                 .and_then(|document| self.moved_document(one, &row.key, Some(document), derived.as_deref()));
             match attempt(moved)? {
-                Some(moved) if has_programs || one.direction().key.is_none() => derived = moved,
+                Some(moved) if self.has_key_program(one) => derived = moved,
                 Some(_) | None => return Ok(None),
             }
         }
         Ok(Some(derived))
     }
+}
+
+/// Adds the source rows `stored` to an anchored group's detours, if replacing them with `after` would hide a change.
+fn add_detour(group: &mut Group, stored: Vec<SourceRow>, after: &[SourceRow]) {
+    let is_needed = group.anchor.iter().flatten().any(|anchor| {
+        let detours = group.detours.iter().filter_map(|rows| row_of(rows, anchor.table));
+        let detours: Vec<&[u8]> = detours.map(|row| &row.document[..]).collect();
+        let rows = row_of(&stored, anchor.table).zip(row_of(after, anchor.table));
+        rows.is_some_and(|(stored, after)| is_detour(&anchor.document, &detours, &stored.document, &after.document))
+    });
+    let bytes: usize = group
+        .detours
+        .iter()
+        .flatten()
+        .chain(&stored)
+        .map(|row| row.document.len())
+        .sum();
+    group
+        .detours
+        .extend((is_needed && bytes <= DETOURS_BYTES_MAX).then_some(stored));
+    // A detour must not outlive a row that it copies.
+    group
+        .detours
+        .retain(|rows| rows.iter().all(|row| row_of(after, row.table).is_some()));
 }
 
 /// Updates a group whose derived document changes from `before` to `after`. Returns the displaced values.

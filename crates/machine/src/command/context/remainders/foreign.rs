@@ -82,11 +82,11 @@ impl<'a> CommandContext<'a> {
         Ok((merged, split.displaced))
     }
 
-    /// Stores values of the active version that another cluster has overwritten.
-    pub(crate) fn displace_own(&mut self, table: &str, key: &[u8], items: &[Item]) -> Result<(), Misuse> {
+    /// Stores values that the active version wrote to the table `origin`, and that another cluster has overwritten.
+    pub(crate) fn displace_own(&mut self, table: &str, key: &[u8], origin: &str, items: &[Item]) -> Result<(), Misuse> {
         let (id, _) = self.tables.find(table)?;
         let version = self.tables.version.manifest.version;
-        self.displace(RowId::new(table, id, key), table, version, items)
+        self.displace(RowId::new(table, id, key), origin, version, items)
     }
 
     /// Returns a stored row's document in `shape`, even if it has expired. The default is the active shape.

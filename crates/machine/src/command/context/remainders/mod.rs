@@ -1,6 +1,7 @@
 //! Maintenance of remainders within a command. Every write to an application's row goes through
 //! [`CommandContext::write_row`]. The resulting writes have a separate size limit.
 
+mod copies;
 mod displaced;
 mod foreign;
 mod schemas;
@@ -145,16 +146,18 @@ impl<'a> CommandContext<'a> {
         }
         let mut totals: Totals = self.record(store, TOTALS)?.unwrap_or_default();
         if let Some(before) = before {
-            let was_rewritten = decode::<T>(key, &before)?.is_rewritten();
+            let replaced = decode::<T>(key, &before)?;
             totals.records = totals.records.saturating_sub(1);
             totals.bytes = totals.bytes.saturating_sub((key.len() + before.len()) as u64);
-            totals.rewritten = totals.rewritten.saturating_sub(was_rewritten.into());
+            totals.rewritten = totals.rewritten.saturating_sub(replaced.is_rewritten().into());
+            totals.absent = totals.absent.saturating_sub(replaced.counts_as_absent().into());
         }
         if let Some((record, after)) = record.zip(after.as_ref()) {
             self.effects.remainder_bytes += key.len() + after.len();
             totals.records += 1;
             totals.bytes += (key.len() + after.len()) as u64;
             totals.rewritten += u64::from(record.is_rewritten());
+            totals.absent += u64::from(record.counts_as_absent());
         }
         let totals = (totals.records > 0).then(|| Row::system(totals.to_bytes()));
         if totals.is_none() {

@@ -10,6 +10,7 @@ use super::schemas::without_violations;
 use super::{RowId, attempt};
 use crate::command::context::CommandContext;
 use crate::tables::model::remainders::Store;
+use crate::tables::model::remainders::anchors::is_detour;
 use crate::tables::model::remainders::patch::{self, Item};
 use crate::tables::model::remainders::rows::Remainder;
 use crate::{ApplicationVersion, Misuse, Row, Shape};
@@ -100,8 +101,16 @@ impl<'a> CommandContext<'a> {
                 document = patch::restore(document, &remainder.items, &mut displaced);
                 continue;
             };
-            let before = attempt(self.converted(reader, at, &Row::new(from, anchor), shape))?;
-            let actual = patch::restore(before.clone(), &remainder.items, &mut displaced);
+            let mut before = attempt(self.converted(reader, at, &Row::new(from, anchor), shape))?;
+            let mut actual = patch::restore(before.clone(), &remainder.items, &mut displaced);
+            for detour in remainder.detours.iter().cloned() {
+                if let Some(detour) = attempt(self.converted(reader, at, &Row::new(from, detour), shape))? {
+                    let split = patch::split(actual.as_deref(), before.as_deref(), Some(&detour));
+                    displaced.extend(split.displaced);
+                    before = Some(detour);
+                    actual = patch::restore(before.clone(), &split.kept, &mut displaced);
+                }
+            }
             let split = patch::split(actual.as_deref(), before.as_deref(), document.as_deref());
             displaced.extend(split.displaced);
             document = patch::restore(document, &split.kept, &mut displaced);
@@ -235,9 +244,14 @@ impl<'a> CommandContext<'a> {
         let Write { at, stored, .. } = *write;
         let mut remainder = slot.remainder.clone().unwrap_or_default();
         let Some((actual, mut displaced)) = attempt(self.restored(reader, at, stored, slot.shape, write.slots))? else {
-            remainder.anchor.get_or_insert((stored.shape, stored.document.clone()));
+            let (shape, anchor) = remainder.anchor.get_or_insert((stored.shape, stored.document.clone()));
+            let detours: Vec<&[u8]> = remainder.detours.iter().map(|it| &it[..]).collect();
+            if *shape == stored.shape && is_detour(anchor, &detours, &stored.document, &write.after.document) {
+                remainder.detours.push(stored.document.clone());
+            }
             return Ok(remainder);
         };
+        remainder.detours.clear();
         let before = match &write.before {
             Some(before) if before == write.after => after.cloned(),
             Some(before) => attempt(self.converted(reader, at, before, slot.shape))?,
@@ -275,17 +289,19 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Displaces the values of a row's remainder that affect any of `fields`. Returns whether there were any.
+    /// Displaces the values of a row's remainder that affect any of `fields`, in which it equals the row `rival`. Returns
+    /// whether there were any.
     pub(in crate::command::context) fn displace_fields(
         &mut self,
         at: RowId<'_>,
         shape: Shape,
         fields: &[String],
+        rival: &[u8],
     ) -> Result<bool, Misuse> {
         let slots = self.slots(at)?;
         let mut slots = slots.iter().filter(|slot| slot.shape == shape);
         let Some((store, mut remainder)) = slots.find_map(|slot| Some((slot.store, slot.live()?.clone()))) else {
-            return self.displace_moved_fields(at, fields);
+            return self.displace_moved_fields(at, fields, rival);
         };
         let is_affected = |item: &mut Item| fields.iter().any(|field| item.overlaps(field));
         let displaced: Vec<Item> = remainder.items.extract_if(.., is_affected).collect();

@@ -3,6 +3,7 @@
 //! The catalog lists each application's *stores*. A store is a table that only the host writes, and holds the remainders
 //! of one table in one layout. Discarding all of them therefore takes one catalog update.
 
+pub(crate) mod anchors;
 pub(super) mod equality;
 pub(crate) mod listing;
 pub(crate) mod patch;
@@ -10,7 +11,7 @@ pub(crate) mod rows;
 
 use bytes::Bytes;
 
-use crate::{RowSchema, RunningMoves, Shape, TableId, Version, record, variants};
+use crate::{ClusterId, RowSchema, RunningMoves, Shape, TableId, Version, record, variants};
 
 /// A table of remainders.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,13 +25,16 @@ pub struct Store {
     /// Whether the store serves the layout of another cluster, to which a cutover can return. It then remains even if it
     /// is empty.
     pub is_foreign: bool,
+    /// The cluster whose later version wrote the values, if a migration has copied them. That cluster has them in its rows.
+    pub copied_from: Option<ClusterId>,
 }
 record!(Store {
     id,
     table,
     version,
     contents,
-    is_foreign
+    is_foreign,
+    copied_from
 });
 
 /// The kind of values in a store.
@@ -105,6 +109,13 @@ impl Store {
             Contents::Moved { moves, .. } => Some(moves),
             Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
         }
+    }
+
+    /// Returns the table that was split, if this is the store of its main part.
+    #[must_use]
+    pub fn split_table(&self) -> Option<&str> {
+        let main = self.moves()?.moves.iter().find(|one| one.is_main_part())?;
+        Some(&main.spec.from)
     }
 
     pub(crate) fn has_source(&self, table: TableId) -> bool {

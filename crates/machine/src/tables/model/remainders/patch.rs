@@ -44,6 +44,11 @@ impl Item {
     }
 }
 
+/// Returns the JSON pointer to a member of the object at `parent`.
+pub(crate) fn pointer_to(parent: &str, name: &str) -> String {
+    format!("{parent}/{}", name.replace('~', "~0").replace('/', "~1"))
+}
+
 /// The values that survive a write, and those that it overwrites.
 #[derive(Debug, Default)]
 pub(crate) struct Split {
@@ -110,7 +115,7 @@ impl Split {
             if values[0] == values[1] {
                 return true;
             }
-            let pointer = format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"));
+            let pointer = pointer_to(pointer, name);
             if pointer.len() > POINTER_BYTES_MAX {
                 return false;
             }

@@ -24,11 +24,14 @@ pub struct Totals {
     pub bytes: u64,
     /// The number of rows that another version has changed since their remainder was stored.
     pub rewritten: u64,
+    /// The number of rows that a move would create, but that the new version has deleted.
+    pub absent: u64,
 }
 record!(Totals {
     records,
     bytes,
-    rewritten
+    rewritten,
+    absent
 });
 
 impl Totals {
@@ -41,6 +44,10 @@ impl Totals {
 /// A row that counts towards its store's [`Totals`].
 pub(crate) trait Record: Codec {
     fn is_rewritten(&self) -> bool;
+
+    fn counts_as_absent(&self) -> bool {
+        false
+    }
 }
 
 /// The difference between a row's true document in one shape, and the conversion of the stored row to that shape.
@@ -54,6 +61,8 @@ pub(crate) struct Remainder {
     /// The row that the items refer to, if that is not the stored row. It is set if the conversion fails, so that a
     /// later write or a corrected conversion can still determine which values were overwritten.
     pub(crate) anchor: Option<(Shape, Bytes)>,
+    /// Documents that the row has had since the anchor, in its shape. See [`super::anchors`].
+    pub(crate) detours: Vec<Bytes>,
     pub(crate) is_rewritten: bool,
 }
 record!(Remainder {
@@ -61,6 +70,7 @@ record!(Remainder {
     covers,
     fingerprint,
     anchor,
+    detours,
     is_rewritten
 });
 
@@ -93,6 +103,8 @@ pub(crate) struct Group {
     /// The source rows that the items refer to, if those are not the stored rows. It is set if the programs fail or are
     /// missing, so that the next version with this layout can determine which values were overwritten.
     pub(crate) anchor: Option<Vec<SourceRow>>,
+    /// States that the source rows have had since the anchor. See [`super::anchors`].
+    pub(crate) detours: Vec<Vec<SourceRow>>,
     pub(crate) is_rewritten: bool,
 }
 record!(Group {
@@ -102,6 +114,7 @@ record!(Group {
     items,
     expiry,
     anchor,
+    detours,
     is_rewritten
 });
 
@@ -162,12 +175,16 @@ impl Group {
 }
 
 impl Record for Group {
+    fn counts_as_absent(&self) -> bool {
+        self.is_absent()
+    }
+
     fn is_rewritten(&self) -> bool {
         self.is_rewritten
     }
 }
 
-/// The latest displaced value of one field.
+/// The latest displaced value of one field and version. Two clusters could not order the values of different versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Displaced {
     /// The table that the value came from.
@@ -189,7 +206,7 @@ impl Displaced {
     pub(crate) fn key(&self, row: &[u8]) -> Vec<u8> {
         let (table, pointer) = (self.table.as_bytes(), self.item.pointer.as_bytes());
         let mut key = Displaced::prefix(row);
-        key.extend(Digest::of(&[table, pointer].concat()).0);
+        key.extend(Digest::of(&[&self.version.0.to_be_bytes(), table, pointer].concat()).0);
         key
     }
 

@@ -30,10 +30,11 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         None => (catalog.cluster.service.successor()).is_some_and(|fence| fence.to == plan.cluster),
     };
     for counts in &source.remainders {
+        let counts = &unmapped(assessment, counts);
         let shape_of = |table: &str| catalog.shape_for_remainders(plan.cluster, &counts.application, table);
         findings.extend(remainders(counts, &shape_of, can_accept).map(|mut finding| {
-            // Writes after a cutover between two layouts displace values, which must not prevent its revert.
-            if is_revert && counts.count == counts.displaced {
+            // Below level 4, nothing can accept the loss, and ordinary writes after a cutover displace values.
+            if is_revert && !can_accept && counts.count == counts.displaced {
                 finding.status = FindingStatus::Warning;
             }
             finding
@@ -55,6 +56,20 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
         }
     }
     findings
+}
+
+/// Returns the counts without the values that this cluster has in its rows, or adopts through a migration's mapping.
+fn unmapped(assessment: Assessment<'_>, counts: &RemainderCounts) -> RemainderCounts {
+    let (catalog, name, mut counts) = (assessment.catalog, &counts.application, counts.clone());
+    let is_reverse = (assessment.following()).any(|(_, it)| it.plan.application == *name && it.plan.since.is_some());
+    if counts.held_by == Some(catalog.cluster.id.name()) {
+        // The source does not send these values, and a new migration has overwritten the rows that had them.
+        counts.reverted = 0;
+        counts.count = if is_reverse { 0 } else { counts.count };
+    } else if catalog.maps_displaced_values(assessment.plan.cluster, name, &counts.table) {
+        counts.count = counts.count.saturating_sub(std::mem::take(&mut counts.displaced));
+    }
+    counts
 }
 
 /// Returns the tables that a migrated application has only in the source's version, and that are empty there. They have

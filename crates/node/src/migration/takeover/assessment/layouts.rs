@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::migration::model::replication::Replication;
 use machine::remainders::{Contents, Store};
-use machine::{Catalog, ChangeId, Feature, Level, Migration, Version};
+use machine::{Catalog, ChangeId, DOCUMENTS, Feature, Index, Level, Migration, Version};
 
 use super::{Assessment, Inventory};
 
@@ -16,6 +16,8 @@ struct Sides {
     levels: (Level, Level),
     /// Whether a move runs a program or a table has a row schema. Each cluster must then retain its own values.
     needs_both: bool,
+    /// Whether the destination has been able to store remainders since it first copied from the source.
+    has_copies: bool,
 }
 
 pub(super) fn findings(
@@ -56,14 +58,16 @@ pub(super) fn findings(
         versions,
         levels,
         needs_both,
+        has_copies: has_copies(catalog, state),
     };
     let tables = Vec::from_iter(tables).join(", ");
     let mut findings = Vec::from_iter(values(name, &tables, sides).filter(|_| !tables.is_empty()));
     let was_earlier = |store: &Store| store.is_foreign && matches!(store.contents, Contents::Shape { .. });
-    if versions.0 == versions.1 && catalog.stores(name).iter().any(was_earlier) && migration.plan.since.is_some() {
+    let is_upgraded = versions.0 == versions.1 && catalog.stores(name).iter().any(was_earlier);
+    if is_upgraded && migration.plan.since.is_some() {
         let message = format!(
-            "the source has upgraded {name} since the revert. Values that version {} wrote at the destination before the \
-             revert become visible again, unless the source has changed them. The source does not receive them",
+            "the source has upgraded {name} since the revert. If it has purged or never received values that version {} \
+             wrote before the revert, they become visible again, unless the source has changed them",
             versions.1
         );
         findings.push(Finding::new(
@@ -73,8 +77,28 @@ pub(super) fn findings(
             message,
         ));
     }
+    findings.extend(transformed(migration, state, versions));
     findings.extend(merged_expiry(catalog, name, state));
     findings
+}
+
+/// Returns whether this cluster was at level 4 during a migration and all earlier ones that it continues.
+pub(super) fn has_copies(catalog: &Catalog, state: &Replication) -> bool {
+    catalog.has_had_since(Feature::Remainders, Some(Index(state.origin.0)))
+}
+
+/// Reports the tables of a later version that an operator's program maps, and whose values are therefore not retained.
+fn transformed(migration: &Migration, state: &Replication, (theirs, own): (Version, Version)) -> Option<Finding> {
+    let (name, tables) = (&migration.plan.application, migration.plan.tables.iter().enumerate());
+    let tables = tables.filter(|(position, spec)| !state.mapping.changes_only_layout(spec, *position));
+    let tables = Vec::from_iter(tables.map(|(_, spec)| spec.from.as_str())).join(", ");
+    (theirs > own && name != DOCUMENTS && !tables.is_empty()).then(|| {
+        let message = format!(
+            "any values of version {theirs} of {name} that the migration's reverse programs drop stay in the source. \
+             Affected tables: {tables}"
+        );
+        Finding::new(Finding::LATER_VALUES, FindingStatus::Warning, name, message)
+    })
 }
 
 /// Reports the merged tables whose rows expire.
@@ -120,10 +144,11 @@ fn values(name: &str, tables: &str, sides: Sides) -> Option<Finding> {
                  the first switch. Affected tables: {tables}"
             ),
         ),
-        None if theirs > own => (
+        None if theirs > own && !sides.has_copies => (
             Finding::LATER_VALUES,
             format!(
-                "values of {name} that only version {theirs} can represent stay in the source. Switching to that cluster \
+                "values of {name} that only version {theirs} can represent stay in the source, because the destination \
+                 was below level {required} when it copied their rows. Switching to the source \
                  again restores them, but an upgrade of the destination or a new migration does not, so keep the source \
                  and do not finalize while you need them. Affected tables: {tables}"
             ),
@@ -152,6 +177,7 @@ mod tests {
             ((1, 2), (3, 4), false, Some("lossy_layouts")),
             ((1, 2), (3, 4), true, Some("lossy_layouts")),
             ((1, 2), (4, 3), false, Some("lossy_layouts")),
+            ((2, 1), (4, 4), true, None),
             ((2, 1), (4, 3), false, Some("later_values")),
             ((2, 1), (3, 4), false, Some("lossy_layouts")),
         ] {
@@ -159,6 +185,7 @@ mod tests {
                 versions: (Version(versions.0), Version(versions.1)),
                 levels: (Level(levels.0), Level(levels.1)),
                 needs_both,
+                has_copies: levels.1 == 4,
             };
             assert_eq!(values("shop", "orders", sides).map(|it| it.code), expected);
         }

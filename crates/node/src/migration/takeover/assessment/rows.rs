@@ -4,13 +4,14 @@ use machine::migration::model::assessment::{Finding, FindingStatus};
 use machine::migration::model::replication::{Replication, ReplicationVerdict, SourceState};
 use machine::{ChangeId, Migration, MigrationTable};
 
-use super::{Assessment, Inventory};
+use super::{Assessment, Inventory, layouts};
 
 pub(super) fn findings(assessment: Assessment<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (id, migration) in assessment.following() {
         let replication = assessment.catalog.replications.get(&id);
-        findings.extend(left_out(migration, replication));
+        let has_remainders = replication.is_some_and(|state| layouts::has_copies(assessment.catalog, state));
+        findings.extend(left_out(migration, replication, has_remainders));
         let stuck = migration.plan.tables.iter().zip(&migration.tables);
         findings.extend(stuck.filter(|(_, progress)| progress.stuck.is_some()).map(|(spec, _)| {
             let table = &spec.from;
@@ -41,16 +42,27 @@ pub(super) fn incomplete_digests(assessment: Assessment<'_>, source: &Inventory)
 }
 
 /// Reports the filtered and skipped rows.
-fn left_out(migration: &Migration, replication: Option<&Replication>) -> Vec<Finding> {
+fn left_out(migration: &Migration, replication: Option<&Replication>, has_remainders: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (position, (spec, progress)) in migration.plan.tables.iter().zip(&migration.tables).enumerate() {
         let table = format!("{}.{}", migration.plan.application, spec.from);
         // A feed has one count for both causes, which includes the changes of such rows.
-        let (filtered, skipped, unit) = match replication.and_then(|replication| replication.sources.get(position)) {
+        let (mut filtered, skipped, unit) = match replication.and_then(|replication| replication.sources.get(position))
+        {
             Some(source) => (source.filtered, source.skipped, "rows"),
             None if spec.program.is_empty() => (0, progress.left_out, "rows and changes"),
             None => (progress.left_out, 0, "rows and changes"),
         };
+        let is_retained = replication.is_some_and(|it| it.mapping.retains_unmapped_rows(spec, position));
+        if filtered > 0 && has_remainders && is_retained {
+            let count = std::mem::take(&mut filtered);
+            let message = format!(
+                "rows of table {table} that have no `back_key`, and that the destination retains for the next upgrade \
+                 without showing them to its version: at least {count}"
+            );
+            findings
+                .push(Finding::new(Finding::RETAINED_ROWS, FindingStatus::Warning, &table, message).with_count(count));
+        }
         let causes = [
             ("filtered_rows", "filtered", filtered),
             ("skipped_rows", "skipped", skipped),

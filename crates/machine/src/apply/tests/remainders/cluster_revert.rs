@@ -1,0 +1,285 @@
+//! The values of the later version after a cutover is reverted. The layouts are those of `cutover.rs` and `moves.rs`.
+
+use super::clusters::Clusters;
+use super::cutover::{clusters_at, first, moved, new, old, reshaped};
+use super::*;
+
+fn renamed() -> Layout {
+    let one = table_move("orders", "sales", programs("", ""), programs("", ""));
+    Layout::new(&[table("sales", 2, &[1])], &[one])
+}
+
+fn switched(old: &Layout, new: &Layout) -> Clusters {
+    let mut clusters = clusters_at([LEVEL_MAX; 2], [old, new]);
+    clusters.switch();
+    clusters
+}
+
+fn splitting() -> Clusters {
+    switched(&moves::layout(&["users"], &[]), &moves::split())
+}
+
+#[test]
+fn upgrade_restores_the_discarded_clusters_values() {
+    for (layout, is_rescanned) in [reshaped(), moved(), renamed()]
+        .iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
+        let (mut clusters, name) = (switched(&first(), layout), &layout.tables[0].name);
+        for key in ["kept", "reopened", "deleted"] {
+            clusters.serving.put(name, key, new("screening", 1, "JPY"));
+        }
+        if is_rescanned {
+            clusters.trim_journal();
+        }
+        clusters.switch();
+        let mut shop = clusters.into_serving();
+        assert!(
+            shop.retained(Purpose::Reverted)
+                .contains(&r#"kept/currency="JPY""#.into())
+        );
+        shop.put("orders", "kept", old("open", 2, 0));
+        shop.put("orders", "reopened", old("sold", 1, 0));
+        shop.put("orders", "reopened", old("open", 1, 0));
+        shop.write(json!([
+            ["orders", "deleted", null],
+            ["orders", "deleted", old("open", 1, 0)]
+        ]));
+        shop.deploy(layout);
+        shop.settle();
+        let rows = json!({
+            "kept": new("screening", 2, "JPY"), "reopened": new("open", 1, "JPY"), "deleted": new("open", 1, "USD"),
+        });
+        assert_eq!(shop.rows(name), rows);
+        assert_eq!(shop.retained(Purpose::Displaced), [r#"reopened/status="screening""#]);
+    }
+}
+
+#[test]
+fn exact_rows_leave_no_store() {
+    for layout in [reshaped(), moved(), renamed()] {
+        let mut clusters = switched(&first(), &layout);
+        for currency in ["JPY", "USD"] {
+            clusters
+                .serving
+                .put(&layout.tables[0].name, "a", new("open", 1, currency));
+        }
+        clusters.switch();
+        assert_eq!(clusters.into_serving().catalog().stores("notes"), []);
+    }
+}
+
+#[test]
+fn copied_values_can_be_purged() {
+    for layout in [reshaped(), moved()] {
+        let mut clusters = switched(&first(), &layout);
+        clusters.serving.put("orders", "a", new("open", 1, "JPY"));
+        clusters.switch();
+        let mut shop = clusters.into_serving();
+        assert!(shop.stores_text("JPY"));
+        assert!(matches!(shop.purge(), Decision::Done { .. }));
+        shop.settle();
+        assert!(!shop.stores_text("JPY"));
+    }
+}
+
+#[test]
+fn prepared_upgrade_receives_the_values() {
+    for layout in [reshaped(), moved()] {
+        let mut clusters = clusters_at([LEVEL_MAX; 2], [&first(), &layout]);
+        clusters.serving.put("orders", "a", old("open", 1, 0));
+        clusters.serving.plan(&layout);
+        clusters.serving.settle();
+        clusters.switch();
+        clusters.serving.put("orders", "a", new("open", 1, "JPY"));
+        clusters.switch();
+        clusters.serving.step(Step::Switch);
+        assert_eq!(clusters.serving.rows("orders")["a"], new("open", 1, "JPY"));
+    }
+}
+
+#[test]
+fn largest_rows_fit_into_pages() {
+    let mut clusters = switched(&first(), &reshaped());
+    let text = |letter: &str, tenths| letter.repeat(crate::limits::DOCUMENT_BYTES_MAX / 10 * tenths);
+    // The whole array differs after a round trip, so each change has three large values.
+    clusters.serving.code.migrate = Rc::new(|_, (_, to), row| Some(json!([row[0], to])));
+    for letter in ["a", "b", "c"] {
+        clusters.serving.put("orders", letter, json!([text(letter, 9), 2]));
+        clusters.serving.put("orders", "large", json!([text(letter, 9), 7]));
+    }
+    clusters.catch_up();
+    let state = clusters.following.catalog().replications.values().next().unwrap();
+    assert_eq!(state.resynchronizations, 0);
+    assert_eq!(clusters.following.retained(Purpose::Reverted).len(), 1);
+}
+
+#[test]
+fn rows_without_a_back_key_return() {
+    let program = Rc::new(|name: &str, input: Value| input["document"][name].clone());
+    let layouts = [&moves::layout(&["users"], &[]), &moves::rekeyed()];
+    let mut clusters = Clusters::new([LEVEL_MAX; 2], layouts, Rc::new(|_, _, _| None), program);
+    clusters.switch();
+    let rows = json!([["users", "pinned", {"id": "1"}], ["users", "orphan", {"n": 1}], ["users", "deleted", {}]]);
+    clusters.serving.write(rows);
+    clusters.serving.put("users", "deleted", Value::Null);
+    let rows = clusters.serving.rows("users");
+    clusters.switch();
+    let mut shop = clusters.into_serving();
+    assert_eq!(shop.rows("users"), json!({"1": {"id": "1"}}));
+    shop.upgrade(&moves::rekeyed());
+    assert_eq!(shop.rows("users"), rows);
+}
+
+#[test]
+fn parts_keep_their_absence_and_expiry() {
+    let mut clusters = splitting();
+    for key in ["partial", "short", "long"] {
+        clusters
+            .serving
+            .write(json!([["users", key, {"n": 1}], ["codes", key, {"code": 5}]]));
+    }
+    let writes = json!([
+        ["users", "partial", null],
+        ["/until/codes", "short", 10_000],
+        ["/until/users", "long", 10_000]
+    ]);
+    clusters.serving.write(writes);
+    clusters.switch();
+    let mut shop = clusters.into_serving();
+    let stores = shop.page(crate::remainders::Request::Summary).stores;
+    assert_eq!(stores.iter().map(|it| it.totals.absent).sum::<u64>(), 1);
+    shop.run_timers(10_000);
+    shop.upgrade(&moves::split());
+    assert_eq!(shop.rows("users"), json!({"short": {"n": 1}}));
+    assert_eq!(shop.rows("codes"), json!({"partial": {"code": 5}, "long": {"code": 5}}));
+}
+
+#[test]
+fn rescan_removes_a_deleted_retained_row() {
+    let mut clusters = splitting();
+    clusters.serving.put("codes", "a", json!({"own": 1}));
+    clusters.catch_up();
+    assert_eq!(clusters.following.retained(Purpose::Reverted), [r#"a={"own":1}"#]);
+    clusters.serving.put("codes", "a", Value::Null);
+    clusters.trim_journal();
+    clusters.catch_up();
+    assert_eq!(clusters.following.retained(Purpose::Reverted), [""; 0]);
+}
+
+#[test]
+fn rescan_keeps_parts_that_outlived_their_row() {
+    let mut clusters = splitting();
+    for (key, at) in [("before", 10_000), ("during", 20_000), ("deleted", 90_000)] {
+        let rows = json!([["users", key, {"n": 1}], ["/until/users", key, at], ["codes", key, {"code": 5}]]);
+        clusters.serving.write(rows);
+    }
+    clusters.serving.put("codes", "partial", json!({"code": 5}));
+    clusters.switch();
+    clusters.serving.run_timers(10_000);
+    clusters.catch_up();
+    clusters.serving.run_timers(20_000);
+    for key in ["deleted", "partial"] {
+        clusters.serving.put("users", key, Value::Null);
+        clusters.trim_journal();
+        clusters.catch_up();
+    }
+    clusters.switch();
+    assert_eq!(
+        clusters.serving.rows("codes"),
+        json!({"before": {"code": 5}, "during": {"code": 5}})
+    );
+}
+
+#[test]
+fn displaced_values_follow_moved_rows() {
+    for keys in [["", ""], ["key", "unkey"]] {
+        let program = Rc::new(|name: &str, input: Value| match name {
+            "key" => json!("b"),
+            "unkey" => json!("a"),
+            _ => json!({"n": input["document"]["n"].as_u64().map(|n| n / 10 * 10)}),
+        });
+        let one = table_move(
+            "orders",
+            "sales",
+            programs(keys[0], "round"),
+            programs(keys[1], "round"),
+        );
+        let layouts = [&first(), &moves::layout(&["sales"], &[one])];
+        let mut clusters = Clusters::new([LEVEL_MAX; 2], layouts, Rc::new(|_, _, _| None), program);
+        let key = if keys[0].is_empty() { "a" } else { "b" };
+        for n in [11, 32] {
+            clusters.serving.put("orders", "a", json!({"n": n}));
+            clusters.switch();
+            clusters.serving.put("sales", key, json!({"n": 20}));
+            clusters.switch();
+        }
+        clusters.switch();
+        assert_eq!(
+            clusters.into_serving().retained(Purpose::Displaced),
+            [format!("{key}/n=32")]
+        );
+    }
+}
+
+#[test]
+fn latest_displaced_value_survives_each_cutover() {
+    for (layout, is_later) in [reshaped(), renamed()].iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut clusters = clusters_at([LEVEL_MAX; 2], [&first(), layout]);
+        let mut sides = [("orders", old("", 1, 0)), (&layout.tables[0].name, new("", 1, "USD"))];
+        if is_later {
+            clusters.switch();
+            sides.reverse();
+        }
+        for (status, (table, mut row)) in ["first", "sold", "second", "sold"]
+            .into_iter()
+            .zip(sides.into_iter().cycle())
+        {
+            row["status"] = status.into();
+            clusters.serving.put(table, "a", row);
+            clusters.switch();
+        }
+        assert_eq!(clusters.serving.retained(Purpose::Displaced), [r#"a/status="second""#]);
+    }
+}
+
+#[test]
+fn late_follower_revives_no_deleted_part() {
+    for (row, is_rescanned) in [(Value::Null, false), (json!({"n": 2}), true)] {
+        let mut clusters = splitting();
+        let rows = json!([["users", "a", {"n": 1}], ["/until/users", "a", 10_000], ["codes", "a", {"code": 5}]]);
+        clusters.serving.write(rows);
+        clusters.switch();
+        clusters.serving.put("users", "a", row);
+        clusters.serving.run_timers(20_000);
+        if is_rescanned {
+            clusters.trim_journal();
+        }
+        clusters.switch();
+        assert_eq!(clusters.serving.rows("codes"), json!({}));
+        assert_eq!(
+            clusters.serving.retained(Purpose::Displaced).len(),
+            usize::from(is_rescanned)
+        );
+    }
+}
+
+#[test]
+fn detours_of_large_rows_are_bounded() {
+    for layout in [reshaped(), renamed()] {
+        let mut clusters = switched(&first(), &layout);
+        let mut row = json!({"status": "open", "n": "x".repeat(200 << 10), "currency": "JPY"});
+        clusters.serving.put(&layout.tables[0].name, "a", row.clone());
+        clusters.switch();
+        for field in ["a", "b", "c", "d"] {
+            row = clusters.serving.rows("orders")["a"].clone();
+            let mut changed = row.clone();
+            changed[field] = json!(1);
+            clusters
+                .serving
+                .write(json!([["orders", "a", changed], ["orders", "a", row]]));
+        }
+        let stores = clusters.serving.page(crate::remainders::Request::Summary).stores;
+        assert_eq!(stores[0].totals.bytes / (200 << 10), 2);
+    }
+}

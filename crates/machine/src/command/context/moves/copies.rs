@@ -1,0 +1,207 @@
+//! Records the groups of target rows that another cluster has written. See `groups.rs`.
+//!
+//! A migration runs the moves backward, so this cluster has only their source tables. It learns the target rows that have
+//! changed from the migration. Those that merely share a source row with them are reconstructed from their groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::DirectedMove;
+use crate::command::context::CommandContext;
+use crate::command::context::remainders::attempt;
+use crate::migration::model::journal::SourceRow;
+use crate::tables::model::remainders::rows::{Group, Source};
+use crate::tables::model::remainders::{Store, patch};
+use crate::{Misuse, TimeMs};
+
+/// A target row that the other cluster has written or deleted.
+pub(crate) struct CopiedRow<'r> {
+    pub(crate) row: Option<&'r SourceRow>,
+    /// The local rows to which it maps.
+    pub(crate) sources: Vec<Source>,
+}
+
+/// A target row, as the other cluster's version reads it.
+struct TargetRow {
+    sources: Vec<Source>,
+    document: Option<Bytes>,
+    expires_at: Option<TimeMs>,
+}
+
+/// The state of one store between [`CommandContext::detach_groups`] and [`CommandContext::attach_groups`].
+#[derive(Default)]
+pub(crate) struct Detached {
+    /// The target rows that have not changed, by key.
+    siblings: BTreeMap<Bytes, TargetRow>,
+    /// The source rows that have a target row.
+    taken: BTreeSet<Source>,
+}
+
+fn moves_of(store: &Store) -> impl Iterator<Item = DirectedMove<'_>> {
+    store.moves().into_iter().flat_map(|it| DirectedMove::all(it, false))
+}
+
+/// Returns the source rows of the target row `place`. Those of moves that change keys are selected from `linked`.
+fn sources_among(store: &Store, place: &Bytes, linked: &[Source]) -> Vec<Source> {
+    let sources = moves_of(store).map(DirectedMove::stored_move).filter_map(|one| {
+        if one.is_linked {
+            linked.iter().find(|(table, _)| *table == one.from).cloned()
+        } else {
+            Some((one.from, place.clone()))
+        }
+    });
+    sources.collect()
+}
+
+impl<'a> CommandContext<'a> {
+    /// Removes the groups of the target rows `copied`, and of the source rows that are about to be `written`. The writes
+    /// would otherwise displace their values.
+    pub(crate) fn detach_groups(
+        &mut self,
+        store: &'a Store,
+        copied: &BTreeMap<Bytes, CopiedRow<'_>>,
+        written: &[Source],
+    ) -> Result<Detached, Misuse> {
+        let mut detached = Detached::default();
+        for place in copied.keys() {
+            if let Some(group) = self.record::<Group>(store, &Group::orphan_key(place))? {
+                self.remove_group(store, &group)?;
+            }
+            self.delete_displaced(store.id, place)?;
+        }
+        for source in written {
+            let directed = moves_of(store).find(|one| one.stored_move().from == source.0);
+            let Some(directed) = directed.filter(|_| !detached.taken.contains(source)) else {
+                continue;
+            };
+            let group = match self.group_of(store, source.0, &source.1)? {
+                Some(group) => Some(group),
+                None => self.derived_key(directed, &source.1)?.map(|key| Group {
+                    sources: sources_among(store, &key, std::slice::from_ref(source)),
+                    key,
+                    ..Group::default()
+                }),
+            };
+            if let Some(group) = group
+                && (copied.contains_key(&group.key) || self.add_sibling(directed, &group, &mut detached)?)
+                && !group.is_empty()
+            {
+                self.remove_group(store, &group)?;
+            }
+        }
+        Ok(detached)
+    }
+
+    /// Reconstructs a group's target row. Returns `false` if that requires code that this cluster lacks.
+    fn add_sibling(
+        &mut self,
+        directed: DirectedMove<'a>,
+        group: &Group,
+        detached: &mut Detached,
+    ) -> Result<bool, Misuse> {
+        let derived = attempt(self.derived_document(directed, &group.sources))?;
+        let Some(derived) = derived.filter(|_| group.anchor.is_none()) else {
+            detached.taken.extend(group.sources.iter().cloned());
+            return Ok(false);
+        };
+        let document = patch::restore(derived, &group.items, &mut Vec::new());
+        // The key of a missing row may belong to another source row.
+        if document.is_some() || !directed.stored_move().is_linked {
+            let derived = self.derived_expiry(directed, &group.sources)?;
+            let expiry = group.expiry.filter(|expiry| expiry.derived == derived);
+            let sibling = TargetRow {
+                sources: group.sources.clone(),
+                document,
+                expires_at: expiry.map_or(derived, |expiry| expiry.actual),
+            };
+            detached.taken.extend(group.sources.iter().cloned());
+            detached.siblings.insert(group.key.clone(), sibling);
+        }
+        Ok(true)
+    }
+
+    /// Records the groups again, after the source rows have been written.
+    pub(crate) fn attach_groups(
+        &mut self,
+        store: &'a Store,
+        copied: &BTreeMap<Bytes, CopiedRow<'_>>,
+        written: &[Source],
+        Detached { siblings, mut taken }: Detached,
+    ) -> Result<(), Misuse> {
+        let Some(directed) = moves_of(store).next() else {
+            return Ok(());
+        };
+        for (place, sibling) in siblings {
+            let group = self.copied_group(directed, place, sibling)?;
+            self.adopt_group(store, &group, false)?;
+        }
+        for (place, CopiedRow { row, sources }) in copied {
+            let (sources, later) = (
+                sources_among(store, place, sources),
+                row.and_then(|it| it.later.as_ref()),
+            );
+            taken.extend(sources.iter().cloned());
+            // The other cluster has changed the table's shape since this store was created.
+            if row.is_some_and(|row| row.active_shape() != directed.stored_move().to_shape) {
+                continue;
+            }
+            let (document, items) = (row.map(|it| it.image.document.clone()), later.map(|it| &it.items[..]));
+            let target = TargetRow {
+                sources,
+                document: patch::restore(document, items.unwrap_or_default(), &mut Vec::new()),
+                expires_at: row.and_then(|row| row.image.expires_at),
+            };
+            let mut group = self.copied_group(directed, place.clone(), target)?;
+            if let Some(items) = items
+                && self.any_exists(&group.sources)?
+            {
+                group.items = items.to_vec();
+            }
+            self.adopt_group(store, &group, false)?;
+            self.move_again(store, &group)?;
+        }
+        for (table, key) in written.iter().filter(|source| !taken.contains(source)) {
+            if let Some(directed) = moves_of(store).find(|one| one.stored_move().from == *table) {
+                self.record_absence(store, directed, key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates a group's target row, if this cluster is preparing an upgrade to the same layout.
+    fn move_again(&mut self, store: &Store, group: &Group) -> Result<(), Misuse> {
+        let mut running = self
+            .tables
+            .moving()
+            .into_iter()
+            .flat_map(|it| DirectedMove::all(it, false));
+        let Some(directed) = running.find(|one| Some(one.stored_move().to) == store.target()) else {
+            return Ok(());
+        };
+        for source in &group.sources {
+            let indexing = self.indexing.get_or_insert_default();
+            indexing.propagation.regrouped.insert(source.clone());
+            indexing.moved.push(source.clone());
+        }
+        if !self.any_exists(&group.sources)? {
+            self.write_target(directed, &group.key, None)?;
+            self.restore_orphan(directed, &group.record_key())?;
+        }
+        Ok(())
+    }
+
+    fn copied_group(&mut self, directed: DirectedMove<'a>, place: Bytes, row: TargetRow) -> Result<Group, Misuse> {
+        let is_absent = row.document.is_none() && attempt(self.derived_document(directed, &row.sources))?.is_none();
+        let mut group = self.group_for(directed, place, row.sources, row.document, row.expires_at)?;
+        if is_absent {
+            group.items = vec![patch::Item::whole(None)];
+        }
+        // A migration replaces an expiry time that has passed with the log time, which is not a difference.
+        let has_passed = |time: Option<TimeMs>| time.is_some_and(|time| time <= self.time);
+        group
+            .expiry
+            .take_if(|it| has_passed(it.actual) && has_passed(it.derived));
+        Ok(group)
+    }
+}
