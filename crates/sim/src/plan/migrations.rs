@@ -104,7 +104,10 @@ impl Plan {
                 steps.push(MigrationStep::Follow);
             }
         }
-        if tickets == Some(MigrationStep::RevertTickets) {
+        let discards_target =
+            tickets == Some(MigrationStep::InstallNextTickets) && !steps.contains(&MigrationStep::Finalize);
+        steps.extend(discards_target.then_some(MigrationStep::Revert));
+        if discards_target || tickets == Some(MigrationStep::RevertTickets) {
             // The upgrade moves a table, which the reverse migration must no longer follow.
             steps.retain(|step| *step != MigrationStep::Finalize);
             steps.extend([MigrationStep::Finalize, MigrationStep::UpgradeTickets]);

@@ -208,7 +208,7 @@ impl<'c> Operator<'c> {
 
     async fn upgrade_tickets(&self) -> Result<(), Finding> {
         ensure(self.has_tickets(), "set-up", || {
-            "the step revert-tickets must precede upgrade-tickets".to_owned()
+            "the step revert-tickets or install-next-tickets must precede upgrade-tickets".to_owned()
         })?;
         let mut tickets = Tickets::new(self.clusters).await?;
         tickets.upgrade(self.source()).await.map(drop)

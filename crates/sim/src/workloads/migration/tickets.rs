@@ -20,8 +20,7 @@ use crate::workloads::reverts::plan;
 /// The version that is reverted before the migration, and activated again after it.
 const LOSSY_VERSION: u16 = 2;
 
-/// The groups of keys, which name what the old version does to them. No ticket is closed and then opened again, because
-/// an upgrade after a cutover compares only a row's latest value with its value at the cutover.
+/// The groups of keys, which name what the old version does to them. Half of the closed tickets are opened again.
 const GROUPS: [&str; 3] = ["open", "closed", "deleted"];
 /// The number of keys in each group. It exceeds the number of steps, so some values of every group must survive.
 const KEYS: u64 = 14;
@@ -124,6 +123,10 @@ impl Client for Tickets<'_> {
             // The serving version writes its own values, and creates a row again within the command.
             let detail = Operation::SetDetail(1 + number);
             operations.extend([(format!("deleted{number}"), detail), (format!("open{number}"), detail)]);
+        }
+        if number % 2 == 1 {
+            self.submit(operations).await?;
+            operations = vec![(format!("closed{number}"), Operation::SetState(State::Open))];
         }
         self.submit(operations).await
     }
