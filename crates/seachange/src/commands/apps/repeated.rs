@@ -9,7 +9,7 @@ use crate::cli::exit::{CliError, Exit};
 /// Nodes convert a deadline from log time to wall-clock time with an estimate that is rounded to seconds.
 const DEADLINE_TOLERANCE_MS: u128 = 2000;
 
-/// Fails if the change lacks a requested option that would still have an effect.
+/// Fails if the change lacks a requested option. Options that only omit a check are satisfied after the switch.
 pub(super) async fn require_options(admin: &Admin, change: &ChangeRecord, options: &PlanOptions) -> anyhow::Result<()> {
     let is_switched = match change.stage {
         Stage::Preparing | Stage::Ready => false,
@@ -31,7 +31,11 @@ pub(super) async fn require_options(admin: &Admin, change: &ChangeRecord, option
             options.no_revert_on_trap && change.reverts_on_trap,
         ),
         ("--refusals-max", is_other_threshold),
-        ("--rehearse", !is_switched && is_other_rehearsal),
+        ("--rehearse", is_other_rehearsal),
+        (
+            "--verify-data",
+            is_switched && options.verify_data && change.verified.is_empty(),
+        ),
     ];
     let differing = compared.into_iter().filter(|(_, differs)| *differs);
     let flags: Vec<&str> = differing.map(|(flag, _)| flag).collect();
