@@ -1,5 +1,6 @@
 //! `seachange change`: shows and controls cluster changes.
 
+mod losses;
 mod preview;
 mod splits;
 
@@ -362,8 +363,12 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
 /// Reverts a change. Warns on standard error if the revert may have restored incomplete documents that the cluster
 /// cannot identify, or may have lost values.
 async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTaken, CliError> {
+    let mut unretained = None;
     let warnings = match admin.change(id).await {
-        Ok(change) => splits::warnings(admin, &change).await,
+        Ok(change) => {
+            unretained = losses::warning(admin, &change).await;
+            splits::warnings(admin, &change).await
+        }
         // Only application changes have a change record, so other kinds of change produce no warnings.
         Err(error) if error.code() == Code::UnknownChange => Ok(Vec::new()),
         Err(error) => Err(error),
@@ -380,7 +385,7 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
         Ok(_) | Err(_) => {}
     }
     let response = result?;
-    if let Some(warning) = &response.loss_warning {
+    if let Some(warning) = &response.loss_warning.or(unretained) {
         output::progress(format!("warning: {}", output::one_line(warning)));
     }
     Ok(StepTaken {
