@@ -8,7 +8,7 @@ use crate::tables::moves;
 use crate::tables::remainders::Purpose;
 use crate::{
     Aspect, Break, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan,
-    Safeguards, TableIndex, Upcast, Version,
+    Safeguards, TableIndex, TableMove, Upcast, Version,
 };
 
 /// The predicted result of a plan, given the current catalog.
@@ -83,7 +83,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         report_breaking(catalog, plan, safeguards, reason, &mut checks);
     }
     if let Some(before) = before {
-        warn(before, plan, safeguards, &mut checks);
+        warn(catalog, before, plan, safeguards, &mut checks);
         report_reverted_values(catalog, &plan.manifest.application, &mut checks);
         report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_skipped_moves(catalog, before, plan, safeguards, &mut checks);
@@ -179,7 +179,13 @@ fn report_breaking(
 }
 
 /// Adds warnings for effects that are allowed but easy to overlook.
-fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+fn warn(
+    catalog: &Catalog,
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
     let after = &plan.manifest;
     let (old, new) = (before.version, after.version);
     let queries = removed_names(&before.queries, &after.queries);
@@ -196,7 +202,15 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
         checks.push(warning("streams", what));
     }
     if plan.finalize {
-        let what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
+        let tables = converted_tables(before, after, &moves::performed(catalog, plan, safeguards));
+        let mut what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
+        if !tables.is_empty() {
+            what = format!(
+                "{what}. Any values that version {new} drops from table {} are discarded. To count them by field first, \
+                 upgrade without --finalize, and run `seachange change finalize ID --dry-run`",
+                Vec::from_iter(tables).join(", ")
+            );
+        }
         checks.push(warning("way_back", what));
     } else if !safeguards.revert_on_trap && !safeguards.replace {
         let what = format!(
@@ -204,6 +218,14 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
         );
         checks.push(warning("way_back", what));
     }
+}
+
+/// Returns the tables of `before` that an upgrade reshapes or moves.
+fn converted_tables<'m>(before: &Manifest, after: &'m Manifest, moved: &[&'m TableMove]) -> BTreeSet<&'m str> {
+    let tables = after.tables.iter();
+    let reshaped = tables.filter(|table| before.table(&table.name).is_some_and(|it| it.shape != table.shape));
+    let sources = moved.iter().map(|one| one.from.as_str());
+    reshaped.map(|table| table.name.as_str()).chain(sources).collect()
 }
 
 /// Describes the values that a revert can lose because the cluster retains no remainders.
@@ -217,11 +239,8 @@ fn describe_revert_losses(
         return None;
     }
     let (old, new) = (before.version, plan.manifest.version);
-    let tables = plan.manifest.tables.iter();
-    let reshaped = tables.filter(|table| before.table(&table.name).is_some_and(|it| it.shape != table.shape));
-    let mut affected: BTreeSet<&str> = reshaped.map(|table| table.name.as_str()).collect();
     let moved = moves::performed(catalog, plan, safeguards);
-    affected.extend(moved.iter().map(|one| one.from.as_str()));
+    let affected = converted_tables(before, &plan.manifest, &moved);
     if affected.is_empty() {
         return None;
     }
