@@ -2,13 +2,17 @@
 
 use bytes::Bytes;
 use client::wire::{self, ChangePlan, Code, Planned, StepRequest};
-use machine::{Body, ChangeId, ChangeStep, Feature, PlanApplication, PlanWithSafeguards, Safeguards, Step, change};
+use machine::{
+    Action, Body, ChangeId, ChangeStep, Feature, PlanApplication, PlanWithSafeguards, Right, Safeguards, Step, change,
+};
 use serde::{Deserialize, Serialize};
 
+use super::compat;
 use crate::apps::{convert, manifest_depth, programs, rehearsal, step_preview};
 use crate::codes::{self, ApiError};
 use crate::http::check_numbers;
 use crate::http::json::{locate_error, parse};
+use crate::principal::principal_of;
 use crate::service::{Api, Call, Encoded, Operation, Written};
 use crate::tables::overlapping_moves;
 
@@ -206,7 +210,15 @@ pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<St
         warnings,
         loss_warning,
     };
-    let written = api.commit(call.request, body, false, response).await?;
+    let caller = principal_of(&call.request.headers).caller;
+    let written = api.commit(call.request, body, false, response).await.map_err(|error| {
+        let catalog = api.cluster.catalog();
+        let is_hidden = |(name, table)| !catalog.allows(caller.as_ref(), &Action::within(Right::Read, name, table));
+        if step == Step::Revert && catalog.moved_tables(change).any(is_hidden) {
+            return compat::without_example_key(error);
+        }
+        error
+    })?;
     if step == Step::Abort && matches!(written, Written::Applied(..)) {
         super::takeover_abort::confirm(api, change).await?;
     }

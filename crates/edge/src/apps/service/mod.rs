@@ -2,6 +2,7 @@
 
 mod changes;
 mod commands;
+mod compat;
 mod modules;
 mod takeover_abort;
 

@@ -14,6 +14,13 @@ impl Catalog {
         describe(self, change)
     }
 
+    /// Returns the tables that an open change has moved, with their application. The rejection of its revert can name
+    /// one of their keys.
+    pub fn moved_tables(&self, change: ChangeId) -> impl Iterator<Item = (&str, &str)> {
+        let moving = self.upgrade(change).zip(switched(self, change)).into_iter();
+        moving.flat_map(|(upgrade, it)| it.moves.iter().map(|one| (&*upgrade.application, &*one.spec.from)))
+    }
+
     /// Returns whether a manual revert would be rejected because of partial rows.
     #[must_use]
     pub fn revert_needs_approval(&self, change: ChangeId) -> bool {

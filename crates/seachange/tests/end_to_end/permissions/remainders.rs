@@ -112,3 +112,37 @@ async fn next_upgrade_lists_rewritten_rows() {
     ]);
     assert_mentions(&report, &[r#"1 (for example "web")"#]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_revert_shows_keys_only_to_readers() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    line.install("resources-1");
+    let rows = json!([{"id": "classified", "kind": "server", "properties": {"size": "2"}}]);
+    line.ok(&["send", "resources", "import", &rows.to_string()]);
+    // The module does not know the second table, so it deletes only the main part.
+    let split =
+        "[[tables]]\nname = 'sizes'\n[[moves]]\nfrom = 'resources'\nto = 'sizes'\nfields = ['/properties/size']";
+    let next = package("resources-1", "resources.wasm", |manifest| {
+        manifest.replace("version = 1\n", "version = 2\n") + split
+    });
+    let upgrade = ["app", "upgrade", "resources", &next.path().display().to_string()];
+    let report = line.run(&[&upgrade[..], &["--finalize", "--dry-run"]].concat());
+    assert_mentions(&report.out, &["drops from table resources"]);
+    line.ok(&upgrade);
+    for option in ["--verify-data", "--rehearse=5"] {
+        line.fails(6, &[&upgrade[..], &[option]].concat());
+    }
+    line.ok(&["send", "resources", "remove", r#"{"id":"classified"}"#]);
+    let change = line.json(&["app", "show", "resources"])["reversible"].to_string();
+    let mut node = Secured::secure(cluster).await;
+    node.add("deployer", &["change resources"]).await;
+    node.add("maintainer", &["change resources", "read resources"]).await;
+    for (name, may_read) in [("deployer", false), ("maintainer", true)] {
+        let response = node
+            .send(name, request("POST", &format!("/v1/changes/{change}/revert"), ""))
+            .await;
+        assert_mentions(&text(&response), &["partial documents"]);
+        assert_eq!(text(&response).contains("classified"), may_read);
+    }
+}
