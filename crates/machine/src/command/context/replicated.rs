@@ -34,6 +34,12 @@ impl CommandContext<'_> {
         })
     }
 
+    /// Records in the catalog that a table's rows may expire.
+    pub(crate) fn mark_expiring(&mut self, table: &str) {
+        let id = self.tables.id(table);
+        self.indexing.get_or_insert_default().expiring.extend(id);
+    }
+
     /// Writes a row with its expiry time, or deletes it if `image` is `None`. Returns the row as it will be stored.
     pub(crate) fn write_image(
         &mut self,

@@ -21,7 +21,7 @@ use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::Remainder;
 use crate::tables::model::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{
-    Catalog, ClusterId, Decision, EVENT_VERSION_FIRST, Feature, Index, Offset, Row, Serving, Stage, StateError,
+    Catalog, Change, ClusterId, Decision, EVENT_VERSION_FIRST, Feature, Index, Offset, Row, Serving, Stage, StateError,
     StateRead, StateTxn, Stop, Subject, TableId, limits, refused,
 };
 
@@ -271,7 +271,10 @@ impl Catalog {
         let is_target = self
             .migrations()
             .any(|(id, _, migration)| migration.plan.application == application && self.replications.contains_key(&id));
-        is_target || !self.serves() || self.records_for_revert(application)
+        // Stopping the reverse migration removes its reader, but only a finalization may discard the other layout's values.
+        let is_open = |it: &Change| matches!(it.subject, Subject::Takeover(_)) && it.stage == Stage::Switched;
+        let has_values = self.stores(application).iter().any(|it| it.is_foreign) && self.changes.values().any(is_open);
+        is_target || has_values || !self.serves() || self.records_for_revert(application)
     }
 
     /// Returns whether an application's journal has a reader that has handed over to this cluster.

@@ -47,6 +47,10 @@ impl Batch<'_> {
             let (table, Some(image)) = (pass.origin.table_of(id.0), &mut local.row.image) else {
                 continue;
             };
+            // A takeover warns about such a table, even if every merged row is permanent.
+            if local.part_times.iter().any(Option::is_some) {
+                self.context.mark_expiring(table);
+            }
             let parts = if pass.is_reverse() {
                 let moves = pass.state.mapping.directed_moves().filter(|one| one.target == table);
                 (pass.state.mapping.listed_parts(table, &image.document)).unwrap_or_else(|| moves.count())

@@ -156,16 +156,14 @@ impl<'b> Batch<'b> {
             }
             for (key, copied) in self.copied_rows(position, updates) {
                 if let Some(later) = copied.row.and_then(|row| row.later.as_ref()) {
-                    self.context.copy_later_values(table, &key, None).map_err(fault)?;
+                    self.context.remove_later_values(table, &key, later).map_err(fault)?;
                     shapes.push((table, key, later));
                 }
             }
         }
         self.write_rows()?;
         for (table, key, later) in shapes {
-            self.context
-                .copy_later_values(table, &key, Some(later))
-                .map_err(fault)?;
+            self.context.store_later_values(table, &key, later).map_err(fault)?;
         }
         for (store, detached, rows) in groups {
             self.context

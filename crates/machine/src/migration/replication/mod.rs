@@ -153,6 +153,14 @@ impl Catalog {
             let reason = format!("a takeover depends on migration {change}: wait for it, or abort it");
             return Err(refused("step_refused", reason));
         }
+        if !running.can_rescan_all() && running.retains_values() && running.state.mapping.moves_backward {
+            let reason = format!(
+                "reverse migration {change} cannot scan the source again, because rows were left behind or their keys \
+                 differ. A new migration could not run the source's moves backward, so keep this one while you may \
+                 need a revert"
+            );
+            return Err(refused("step_refused", reason));
+        }
         if !running.can_rescan_all() {
             let reason = format!(
                 "reverse migration {change} cannot scan the source again, because rows were left behind or their keys \

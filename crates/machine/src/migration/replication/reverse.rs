@@ -120,7 +120,12 @@ impl Batch<'_> {
         let mut claims: Vec<Claim> = Vec::new();
         let transformed = self.counters(position).0.transformed;
         let mut is_traced = match self.map_row(position, key, &before.image, &[], &mut claims) {
-            Ok(has_output) => has_output,
+            Ok(has_output) => {
+                has_output
+                    || self
+                        .context
+                        .has_copied_orphan(&self.pass.plan.tables[position].to, key)?
+            }
             Err(Fault::Stuck(..)) => false,
             Err(stop @ Fault::Stop(_)) => return Err(stop),
         };

@@ -109,8 +109,7 @@ fn largest_rows_fit_into_pages() {
         clusters.serving.put("orders", "large", json!([text(letter, 9), 7]));
     }
     clusters.catch_up();
-    let state = clusters.following.catalog().replications.values().next().unwrap();
-    assert_eq!(state.resynchronizations, 0);
+    assert_eq!(clusters.replication().resynchronizations, 0);
     assert_eq!(clusters.following.retained(Purpose::Reverted).len(), 1);
 }
 
@@ -122,7 +121,10 @@ fn rows_without_a_back_key_return() {
     clusters.switch();
     let rows = json!([["users", "pinned", {"id": "1"}], ["users", "orphan", {"n": 1}], ["users", "deleted", {}]]);
     clusters.serving.write(rows);
+    (0..2).for_each(|_| clusters.switch());
     clusters.serving.put("users", "deleted", Value::Null);
+    clusters.catch_up();
+    assert_eq!(clusters.replication().sources[0].untraced, 0);
     let rows = clusters.serving.rows("users");
     clusters.switch();
     let mut shop = clusters.into_serving();
@@ -282,4 +284,41 @@ fn detours_of_large_rows_are_bounded() {
         let stores = clusters.serving.page(crate::remainders::Request::Summary).stores;
         assert_eq!(stores[0].totals.bytes / (200 << 10), 2);
     }
+}
+
+#[test]
+fn stopped_reverse_migration_discards_nothing() {
+    let mut clusters = clusters_at([LEVEL_MAX; 2], [&first(), &reshaped()]);
+    clusters.serving.put("orders", "a", old("open", 1, 7));
+    clusters.switch();
+    clusters.stop();
+    assert_eq!(clusters.serving.retained(Purpose::Previous), ["a/price=7"]);
+    assert!(!clusters.into_serving().stores_text("price"));
+}
+
+#[test]
+fn values_that_stayed_behind_are_displaced() {
+    for layout in [reshaped(), moved()] {
+        let mut clusters = clusters_at([LEVEL_MAX; 2], [&first(), &layout]);
+        clusters.serving.upgrade(&layout);
+        clusters.serving.put("orders", "a", new("open", 1, "JPY"));
+        clusters.serving.revert();
+        clusters.switch();
+        for currency in ["CHF", "EUR"] {
+            clusters.serving.put("orders", "a", new("open", 2, currency));
+        }
+        clusters.switch();
+        assert_eq!(clusters.serving.retained(Purpose::Displaced), [r#"a/currency="JPY""#]);
+    }
+}
+
+#[test]
+fn expiring_part_marks_its_merged_table() {
+    let layouts = [&moves::layout(&["users", "codes"], &[]), &moves::merged()];
+    let mut clusters = clusters_at([LEVEL_MAX; 2], layouts);
+    clusters.catch_up();
+    let rows = json!([["users", "a", {"name": 1}], ["codes", "a", {"code": 1}], ["/until/codes", "a", 10_000]]);
+    clusters.serving.write(rows);
+    clusters.catch_up();
+    assert_eq!(clusters.following.catalog().expiring.len(), 1);
 }

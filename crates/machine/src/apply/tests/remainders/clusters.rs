@@ -4,7 +4,7 @@ use super::*;
 use crate::apply::tests::migration_fixtures as fixtures;
 use crate::migration::model::journal::{ControlJournal, JournalStep, journal_of};
 use crate::migration::model::mapping::Mapping;
-use crate::migration::model::replication::{Replicate, ReplicationOptions, ReplicationVerdict};
+use crate::migration::model::replication::{Replicate, Replication, ReplicationOptions, ReplicationVerdict};
 
 pub(super) struct Clusters {
     pub(super) serving: Shop,
@@ -74,6 +74,10 @@ impl Clusters {
         let body = Body::Replicate(Replicate::Plan { plan, options, mapping });
         self.change = fixtures::planned(self.following.run.control(body));
         self.serving.control_journal(JournalStep::AddReader { cluster });
+        self.complete_digests();
+    }
+
+    fn complete_digests(&mut self) {
         for shop in [&mut self.serving, &mut self.following] {
             while shop.catalog().journals["notes"].needs_backfill {
                 shop.control_journal(JournalStep::Backfill);
@@ -84,6 +88,7 @@ impl Clusters {
     /// Applies pages until the copy is verified.
     #[track_caller]
     pub(super) fn catch_up(&mut self) {
+        self.complete_digests();
         let (source, change) = (&self.serving, self.change);
         self.following.run.time = self.following.run.time.max(source.run.time);
         while let Some(request) = self.following.catalog().page_request(change, 2) {
@@ -123,6 +128,18 @@ impl Clusters {
         let end = self.serving.run.machine.streams().get(&journal_of("notes")).copied();
         let starts = end.map(|end| (journal_of("notes"), end)).into_iter().collect();
         self.serving.run.control(Body::TrimStreams(TrimStreams { starts }));
+    }
+
+    /// Stops the migration, which removes its reader from the source's journal.
+    pub(super) fn stop(&mut self) {
+        assert_eq!(self.following.run.step(self.change, Step::Abort), "done");
+        let cluster = self.following.catalog().cluster.id;
+        self.serving.control_journal(JournalStep::RemoveReader { cluster });
+    }
+
+    /// Returns the state of the running migration.
+    pub(super) fn replication(&self) -> &Replication {
+        &self.following.catalog().replications[&self.change]
     }
 
     /// Finalizes the last cutover, and discards the following cluster.

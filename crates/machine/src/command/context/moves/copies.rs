@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::DirectedMove;
+use super::groups::orphan;
 use crate::command::context::CommandContext;
 use crate::command::context::remainders::attempt;
 use crate::migration::model::journal::SourceRow;
 use crate::tables::model::remainders::rows::{Group, Source};
 use crate::tables::model::remainders::{Store, patch};
-use crate::{Misuse, TimeMs};
+use crate::{ClusterId, Misuse, StateError, TimeMs};
 
 /// A target row that the other cluster has written or deleted.
 pub(crate) struct CopiedRow<'r> {
@@ -27,6 +28,7 @@ struct TargetRow {
     sources: Vec<Source>,
     document: Option<Bytes>,
     expires_at: Option<TimeMs>,
+    copied_from: Option<ClusterId>,
 }
 
 /// The state of one store between [`CommandContext::detach_groups`] and [`CommandContext::attach_groups`].
@@ -36,6 +38,16 @@ pub(crate) struct Detached {
     siblings: BTreeMap<Bytes, TargetRow>,
     /// The source rows that have a target row.
     taken: BTreeSet<Source>,
+    /// The values of changed target rows that the other cluster has never had, by key.
+    unknown: BTreeMap<Bytes, Vec<patch::Item>>,
+}
+
+impl Detached {
+    fn add_unknown(&mut self, store: &Store, group: Group) {
+        if group.copied_from != store.copied_from {
+            self.unknown.entry(group.key).or_default().extend(group.items);
+        }
+    }
 }
 
 fn moves_of(store: &Store) -> impl Iterator<Item = DirectedMove<'_>> {
@@ -55,6 +67,20 @@ fn sources_among(store: &Store, place: &Bytes, linked: &[Source]) -> Vec<Source>
 }
 
 impl<'a> CommandContext<'a> {
+    /// Returns whether a row of the other cluster's table is retained without a source row.
+    pub(crate) fn has_copied_orphan(&self, table: &str, key: &[u8]) -> Result<bool, StateError> {
+        let copied = self
+            .stores()
+            .iter()
+            .filter(|it| it.copied_from.is_some() && it.moves().is_some());
+        for store in copied.filter(|store| store.table == table) {
+            if self.state.get(store.id, &Group::orphan_key(key))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Removes the groups of the target rows `copied`, and of the source rows that are about to be `written`. The writes
     /// would otherwise displace their values.
     pub(crate) fn detach_groups(
@@ -64,11 +90,14 @@ impl<'a> CommandContext<'a> {
         written: &[Source],
     ) -> Result<Detached, Misuse> {
         let mut detached = Detached::default();
-        for place in copied.keys() {
+        for (place, CopiedRow { row, .. }) in copied {
             if let Some(group) = self.record::<Group>(store, &Group::orphan_key(place))? {
                 self.remove_group(store, &group)?;
+                detached.add_unknown(store, group);
             }
-            self.delete_displaced(store.id, place)?;
+            if row.is_none() {
+                self.delete_displaced(store.id, place)?;
+            }
         }
         for source in written {
             let directed = moves_of(store).find(|one| one.stored_move().from == source.0);
@@ -84,10 +113,11 @@ impl<'a> CommandContext<'a> {
                 }),
             };
             if let Some(group) = group
-                && (copied.contains_key(&group.key) || self.add_sibling(directed, &group, &mut detached)?)
+                && (copied.contains_key(&group.key) || self.add_sibling(store, directed, &group, &mut detached)?)
                 && !group.is_empty()
             {
                 self.remove_group(store, &group)?;
+                detached.add_unknown(store, group);
             }
         }
         Ok(detached)
@@ -96,6 +126,7 @@ impl<'a> CommandContext<'a> {
     /// Reconstructs a group's target row. Returns `false` if that requires code that this cluster lacks.
     fn add_sibling(
         &mut self,
+        store: &Store,
         directed: DirectedMove<'a>,
         group: &Group,
         detached: &mut Detached,
@@ -114,6 +145,11 @@ impl<'a> CommandContext<'a> {
                 sources: group.sources.clone(),
                 document,
                 expires_at: expiry.map_or(derived, |expiry| expiry.actual),
+                copied_from: if group.is_empty() {
+                    store.copied_from
+                } else {
+                    group.copied_from
+                },
             };
             detached.taken.extend(group.sources.iter().cloned());
             detached.siblings.insert(group.key.clone(), sibling);
@@ -127,7 +163,11 @@ impl<'a> CommandContext<'a> {
         store: &'a Store,
         copied: &BTreeMap<Bytes, CopiedRow<'_>>,
         written: &[Source],
-        Detached { siblings, mut taken }: Detached,
+        Detached {
+            siblings,
+            mut taken,
+            mut unknown,
+        }: Detached,
     ) -> Result<(), Misuse> {
         let Some(directed) = moves_of(store).next() else {
             return Ok(());
@@ -151,6 +191,7 @@ impl<'a> CommandContext<'a> {
                 sources,
                 document: patch::restore(document, items.unwrap_or_default(), &mut Vec::new()),
                 expires_at: row.and_then(|row| row.image.expires_at),
+                copied_from: store.copied_from,
             };
             let mut group = self.copied_group(directed, place.clone(), target)?;
             if let Some(items) = items
@@ -159,6 +200,15 @@ impl<'a> CommandContext<'a> {
                 group.items = items.to_vec();
             }
             self.adopt_group(store, &group, false)?;
+            if row.is_some() {
+                let items = patch::without(unknown.remove(place).unwrap_or_default(), &group.items);
+                let holder = self.holder(store, place, &group.sources)?;
+                if holder.id != store.id {
+                    self.copy_displaced_values(orphan(store, place), holder)?;
+                    self.delete_displaced(store.id, place)?;
+                }
+                self.displace(holder, &store.table, store.version, &items)?;
+            }
             self.move_again(store, &group)?;
         }
         for (table, key) in written.iter().filter(|source| !taken.contains(source)) {
@@ -194,6 +244,7 @@ impl<'a> CommandContext<'a> {
     fn copied_group(&mut self, directed: DirectedMove<'a>, place: Bytes, row: TargetRow) -> Result<Group, Misuse> {
         let is_absent = row.document.is_none() && attempt(self.derived_document(directed, &row.sources))?.is_none();
         let mut group = self.group_for(directed, place, row.sources, row.document, row.expires_at)?;
+        group.copied_from = row.copied_from;
         if is_absent {
             group.items = vec![patch::Item::whole(None)];
         }

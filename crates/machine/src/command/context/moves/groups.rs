@@ -136,6 +136,21 @@ impl<'a> CommandContext<'a> {
         self.put_record(store, key, Some(&group))
     }
 
+    /// Returns the row with which the displaced values of the target row `place` survive a revert.
+    pub(super) fn holder<'r>(
+        &self,
+        store: &'r Store,
+        place: &'r [u8],
+        sources: &'r [Source],
+    ) -> Result<RowId<'r>, Misuse> {
+        for (table, key) in sources {
+            if self.row(*table, key)?.is_some() {
+                return Ok(RowId::new(&store.table, *table, key));
+            }
+        }
+        Ok(orphan(store, place))
+    }
+
     pub(super) fn any_exists(&self, rows: &[Source]) -> Result<bool, Misuse> {
         for (table, key) in rows {
             if self.row(*table, key)?.is_some() {

@@ -149,13 +149,8 @@ impl<'a> CommandContext<'a> {
             pointer: patch::pointer_to("", &String::from_utf8_lossy(&group.key)),
             value: patch::restore(None, &group.items, &mut Vec::new()),
         };
-        let (sources, mut holder) = (self.sources_of(directed, rival)?, orphan(store, rival));
-        for (table, key) in &sources {
-            if self.row(*table, key)?.is_some() {
-                holder = RowId::new(&store.table, *table, key);
-            }
-        }
-        for at in [holder, directed.target(rival)] {
+        let sources = self.sources_of(directed, rival)?;
+        for at in [self.holder(store, rival, &sources)?, directed.target(rival)] {
             self.copy_displaced_values(orphan(store, &group.key), at)?;
             self.displace(at, &store.table, store.version, std::slice::from_ref(&item))?;
         }

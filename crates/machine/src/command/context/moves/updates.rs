@@ -169,10 +169,7 @@ impl<'a> CommandContext<'a> {
             return self.insert_group(store, &group);
         }
         group.anchor = None;
-        if let Some((old, holder)) = old.clone().zip(after.first()) {
-            self.follow_detours(store, directed, &mut group, old, holder)?;
-        }
-        group.detours.clear();
+        self.follow_detours(store, directed, &mut group, old.as_ref(), after.first())?;
         let mut holder = after.iter().find(|row| is_changed(row.table)).cloned();
         for one in changed.into_iter().filter(|one| one.stored_move().is_linked) {
             let is_routed = self.update_link(one, &mut group, &before, &after)?;
@@ -207,17 +204,20 @@ impl<'a> CommandContext<'a> {
         self.insert_group(store, &group)
     }
 
-    /// Displaces the values that a group's detours have overwritten. `anchored` is the document that its anchor gives.
+    /// Removes a group's detours, and displaces the values that they have overwritten. `anchored` is the document that its
+    /// anchor gives, if that is known.
     fn follow_detours(
         &mut self,
         store: &Store,
         directed: DirectedMove<'a>,
         group: &mut Group,
-        anchored: Option<Bytes>,
-        holder: &SourceRow,
+        anchored: Option<&Option<Bytes>>,
+        holder: Option<&SourceRow>,
     ) -> Result<(), Misuse> {
         for detour in std::mem::take(&mut group.detours) {
-            if let Some(derived) = self.derive(directed, &detour)? {
+            if let Some((anchored, holder)) = anchored.zip(holder)
+                && let Some(derived) = self.derive(directed, &detour)?
+            {
                 let displaced = rebase_group(group, anchored.clone(), derived);
                 let at = RowId::new(&store.table, holder.table, &holder.key);
                 self.displace(at, &store.table, store.version, &displaced)?;

@@ -49,6 +49,13 @@ pub(crate) fn pointer_to(parent: &str, name: &str) -> String {
     format!("{parent}/{}", name.replace('~', "~0").replace('/', "~1"))
 }
 
+/// Returns the items that are not among `others`.
+pub(crate) fn without(mut items: Vec<Item>, others: &[Item]) -> Vec<Item> {
+    let others: BTreeMap<_, _> = others.iter().map(|item| (&item.pointer, &item.value)).collect();
+    items.retain(|item| others.get(&item.pointer) != Some(&&item.value));
+    items
+}
+
 /// The values that survive a write, and those that it overwrites.
 #[derive(Debug, Default)]
 pub(crate) struct Split {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::patch::Item;
 use crate::log::codec::Codec;
 use crate::state::system::decode;
-use crate::{Digest, Shape, StateError, StateRead, TableId, TimeMs, Version, record};
+use crate::{ClusterId, Digest, Shape, StateError, StateRead, TableId, TimeMs, Version, record};
 
 /// The key of the store's [`Totals`].
 pub(crate) const TOTALS: &[u8] = &[0];
@@ -63,6 +63,8 @@ pub(crate) struct Remainder {
     pub(crate) anchor: Option<(Shape, Bytes)>,
     /// Documents that the row has had since the anchor, in its shape. See [`super::anchors`].
     pub(crate) detours: Vec<Bytes>,
+    /// The cluster from which a migration has copied the values. Its writes replace them, and any other's displace them.
+    pub(crate) copied_from: Option<ClusterId>,
     pub(crate) is_rewritten: bool,
 }
 record!(Remainder {
@@ -71,6 +73,7 @@ record!(Remainder {
     fingerprint,
     anchor,
     detours,
+    copied_from,
     is_rewritten
 });
 
@@ -105,6 +108,8 @@ pub(crate) struct Group {
     pub(crate) anchor: Option<Vec<SourceRow>>,
     /// States that the source rows have had since the anchor. See [`super::anchors`].
     pub(crate) detours: Vec<Vec<SourceRow>>,
+    /// See [`Remainder::copied_from`].
+    pub(crate) copied_from: Option<ClusterId>,
     pub(crate) is_rewritten: bool,
 }
 record!(Group {
@@ -115,6 +120,7 @@ record!(Group {
     expiry,
     anchor,
     detours,
+    copied_from,
     is_rewritten
 });
 

@@ -25,16 +25,12 @@ pub(super) fn findings(assessment: Assessment<'_>, source: &Inventory) -> Vec<Fi
     findings.extend(source.streams.iter().filter_map(|record| stream(assessment, record)));
     let Assessment { catalog, plan, .. } = assessment;
     let can_accept = catalog.has(Feature::Remainders);
-    let is_revert = match catalog.takeover() {
-        Some((_, takeover)) => takeover.is_reverse(),
-        None => (catalog.cluster.service.successor()).is_some_and(|fence| fence.to == plan.cluster),
-    };
     for counts in &source.remainders {
         let counts = &unmapped(assessment, counts);
         let shape_of = |table: &str| catalog.shape_for_remainders(plan.cluster, &counts.application, table);
         findings.extend(remainders(counts, &shape_of, can_accept).map(|mut finding| {
             // Below level 4, nothing can accept the loss, and ordinary writes after a cutover displace values.
-            if is_revert && !can_accept && counts.count == counts.displaced {
+            if assessment.is_revert() && !can_accept && counts.count == counts.displaced {
                 finding.status = FindingStatus::Warning;
             }
             finding

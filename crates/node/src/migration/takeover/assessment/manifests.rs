@@ -5,7 +5,7 @@
 
 use client::wire::{ApplicationInfo, IndexSpec, VersionInfo};
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{ActiveConfig, Catalog, DOCUMENTS, Index, MigrationTable, TRANSFORM, Version};
+use machine::{ActiveConfig, Catalog, DOCUMENTS, Feature, Index, MigrationTable, TRANSFORM, Version};
 
 use super::{Assessment, Inventory};
 
@@ -75,8 +75,18 @@ fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> O
     }
     // A verified reverse migration converts the rows of the version that the source ran when it took over.
     let activated = application.history.iter().map(|switch| Index(switch.index)).max();
+    // So does a migration that has replaced it, unless that version moves rows.
+    let mut versions = application
+        .versions
+        .iter()
+        .filter(|it| it.manifest.version == version.0);
+    let has_moves = versions.any(|it| it.moves.iter().any(|one| one.since.is_none_or(|since| since > own.0)));
+    let may_replace = assessment.is_revert() && !has_moves && catalog.has(Feature::Remainders);
     let is_converted = assessment.following().any(|(id, migration)| {
-        let is_unchanged = migration.plan.since.is_some() && activated <= migration.plan.since;
+        let is_unchanged = migration
+            .plan
+            .since
+            .map_or(may_replace, |since| activated <= Some(since));
         migration.plan.application == *name && catalog.replications.contains_key(&id) && is_unchanged
     });
     let (status, message) = if is_converted {

@@ -127,6 +127,14 @@ impl<'a> Assessment<'a> {
         self.plan.excluded.iter().any(|excluded| covers(excluded, name))
     }
 
+    /// Returns whether this cluster has handed over to the source. During the fence, only the takeover records that.
+    fn is_revert(self) -> bool {
+        match self.catalog.takeover() {
+            Some((_, takeover)) => takeover.is_reverse(),
+            None => (self.catalog.cluster.service.successor()).is_some_and(|fence| fence.to == self.plan.cluster),
+        }
+    }
+
     /// Returns the migrations that follow an application of the source.
     fn following(self) -> impl Iterator<Item = (machine::ChangeId, &'a Migration)> {
         let migrations = self.catalog.migrations_from(self.plan.cluster);
