@@ -11,7 +11,7 @@ use client::wire::{
 use machine::migration::model::assessment::Finding;
 use machine::{Catalog, ChangeId, ClusterId, Feature, Level, Stage};
 
-use super::{parse_cluster, peers};
+use super::{parse_cluster, peers, take_back};
 use crate::codes::ApiError;
 use crate::http::error_sets::{ControlProblems, WRITE, problems};
 use crate::http::extract::UrlPath;
@@ -148,6 +148,7 @@ pub(crate) async fn at_predecessor(api: Api, request: Request) -> Result<Json<Ta
         let detail = format!("cluster {} is not the successor", successor.name());
         return Err(ApiError::new(Code::ChangeRefused, detail));
     };
+    take_back::wait_for_reverse_migrations(&api, catalog.cluster.id, fence).await?;
     let takeover = TakeoverRequest {
         from: fence.addresses.clone(),
         hold_ms: requested.revert.hold_ms,

@@ -59,9 +59,7 @@ pub(crate) async fn plan(api: Api, request: Request) -> Result<Written<Planned>,
         return Err(ApiError::new(Code::ChangeRefused, detail));
     };
     let takeover = pending_revert(&api, catalog.cluster.id, fence).await?;
-    let forward = other_cluster(&api, &fence.addresses)?.list_migrations().await;
-    let moved = moved_applications(forward.map_err(successor_error)?.migrations, catalog.cluster.id);
-    wait_for_reverse_migrations(&api, successor, &moved).await;
+    wait_for_reverse_migrations(&api, catalog.cluster.id, fence).await?;
     // Below level 3, the takeover is planned with the sender's own permissions.
     if catalog.has(Feature::VerifiedMigrations) {
         act_for(&mut parts, successor)?;
@@ -112,11 +110,13 @@ fn moved_applications(mut migrations: Vec<MigrationStatus>, own: ClusterId) -> B
     moved.map(|it| it.application).collect()
 }
 
-/// Waits briefly until a reverse migration of each of the `moved` applications follows the successor. They are not all
+/// Waits briefly until a reverse migration of each moved application follows the successor. They are not all
 /// planned at the same time. After a timeout, the takeover reports what is missing.
-async fn wait_for_reverse_migrations(api: &Api, successor: ClusterId, moved: &BTreeSet<String>) {
+pub(super) async fn wait_for_reverse_migrations(api: &Api, own: ClusterId, fence: &Fence) -> Result<(), ApiError> {
+    let forward = other_cluster(api, &fence.addresses)?.list_migrations().await;
+    let moved = moved_applications(forward.map_err(successor_error)?.migrations, own);
     let are_following = |catalog: &Catalog| {
-        let running = || catalog.migrations_from(successor);
+        let running = || catalog.migrations_from(fence.to);
         let is_planned = |name: &String| running().any(|(.., it)| it.plan.application == *name);
         moved.iter().all(is_planned)
             && running().all(|(_, change, it)| change.stage == Stage::Ready && it.source_error.is_empty())
@@ -125,6 +125,7 @@ async fn wait_for_reverse_migrations(api: &Api, successor: ClusterId, moved: &BT
     while !are_following(&api.cluster.catalog()) && api.environment.clock.now() < deadline {
         api.environment.sleep(REROUTE_PAUSE).await;
     }
+    Ok(())
 }
 
 /// Replaces the request's principal with the one that represents the successor.

@@ -8,6 +8,7 @@ mod dry_run;
 mod estimate;
 mod export;
 mod mapping;
+mod remainders;
 mod remote;
 mod revert;
 mod show;

@@ -20,8 +20,9 @@ use crate::cli::output;
 
 /// The time after which the command reports that it is still waiting, or that the cluster does not respond.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-/// The longest time for which a revert waits for its warnings.
-const WARNINGS_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The longest time for which a revert waits for its warnings. Directly after a switch, they wait up to five seconds for
+/// the reverse migrations, as the revert itself would.
+const WARNINGS_WAIT_MAX: Duration = Duration::from_secs(7);
 
 /// Flags of `migrate revert`.
 #[derive(Debug, clap::Args)]
@@ -277,7 +278,9 @@ impl FinalizeArguments {
             }
         };
         let (error, remedy) = if concludes_takeovers(&admin).await? {
+            let previous = super::remainders::previous_values(&admin).await.unwrap_or_default();
             let error = request_finalize(&admin, &takeover, self.force, &environment).await?;
+            super::remainders::report_discarded(&admin, previous).await;
             (error, "This cluster keeps retrying.")
         } else {
             if takeover.stage == Stage::Switched {

@@ -95,12 +95,14 @@ impl SwitchArguments {
         }
         let is_dry_run = self.takeover.dry_run;
         let request = self.takeover.into_request(self.from);
+        // A switch must not depend on the permissions or the release that this warning needs.
+        let warnings = super::remainders::unretained(&admin).await.unwrap_or_default();
         if is_dry_run {
             return dry_run::run(
                 &admin,
                 remote.cluster_at(&admin, &request.from),
                 &request,
-                Vec::new(),
+                warnings,
                 &self.cluster,
             )
             .await;
@@ -115,7 +117,10 @@ impl SwitchArguments {
             Some(_) => Default::default(),
             None => dry_run::unenforced(&admin, &request).await?,
         };
-        let (id, findings) = (admin.take_over(&request).await?.change, findings.unwrap_or_default());
+        let (id, mut findings) = (admin.take_over(&request).await?.change, findings.unwrap_or_default());
+        if !self.cluster.json {
+            dry_run::add_warnings(&mut findings, warnings);
+        }
         dry_run::report(&findings, &[TakeoverFindingStatus::Waiting]);
         dry_run::report(&unenforced, &REPORTED);
         wait(&admin, id, &self.cluster, &environment).await?;

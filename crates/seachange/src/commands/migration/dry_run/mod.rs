@@ -22,7 +22,7 @@ pub(super) async fn run(
     destination: &Admin,
     source: impl Future<Output = anyhow::Result<Admin>>,
     request: &TakeoverRequest,
-    mut warnings: Vec<TakeoverFinding>,
+    warnings: Vec<TakeoverFinding>,
     cluster: &ClusterFlags,
 ) -> anyhow::Result<()> {
     let mut dry_run = match fetch(destination, request).await? {
@@ -32,8 +32,7 @@ pub(super) async fn run(
             &request.leave_behind,
         ),
     };
-    warnings.retain(|new| (dry_run.findings.iter()).all(|known| (&known.code, &known.name) != (&new.code, &new.name)));
-    dry_run.findings.extend(warnings);
+    add_warnings(&mut dry_run, warnings);
     if cluster.json {
         output::json(&dry_run)?;
     } else {
@@ -114,7 +113,23 @@ pub(super) async fn unenforced(
     Ok(dry_run)
 }
 
-fn finding(code: &str, status: TakeoverFindingStatus, name: &str, message: impl Into<String>) -> TakeoverFinding {
+/// Adds the warnings that the cluster has not reported itself.
+pub(super) fn add_warnings(dry_run: &mut TakeoverDryRun, mut warnings: Vec<TakeoverFinding>) {
+    warnings.retain(|new| {
+        dry_run
+            .findings
+            .iter()
+            .all(|known| (&known.code, &known.name) != (&new.code, &new.name))
+    });
+    dry_run.findings.extend(warnings);
+}
+
+pub(super) fn finding(
+    code: &str,
+    status: TakeoverFindingStatus,
+    name: &str,
+    message: impl Into<String>,
+) -> TakeoverFinding {
     let mut finding = TakeoverFinding::default();
     (finding.code, finding.status) = (code.to_owned(), status);
     (finding.name, finding.message) = (name.to_owned(), message.into());
