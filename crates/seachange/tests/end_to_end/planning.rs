@@ -123,7 +123,7 @@ async fn repeated_upgrade_rejects_other_options() {
     let planned = ["--confirm-within", "1h", "--refusals-max", "3"];
     accepts(&planned);
     let id = line.last_change().id.to_string();
-    for flags in [&planned[..], &[], &["--rehearse", "5", "--verify-data"]] {
+    for flags in [&planned[..], &[], &["--skip-scan"]] {
         accepts(flags);
     }
     for flags in [
@@ -131,6 +131,8 @@ async fn repeated_upgrade_rejects_other_options() {
         &["--confirm-within", "2h"],
         &["--refusals-max", "4"],
         &["--no-revert-on-trap"],
+        &["--rehearse", "5"],
+        &["--verify-data"],
     ] {
         assert_mentions(&rejects(flags), &[flags[0], &id]);
     }
