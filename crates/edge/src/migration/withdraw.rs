@@ -65,7 +65,9 @@ pub(crate) async fn withdraw(
         source.hand_over(&withdrawal).await.map_err(remote_error)?;
         withdrawn.takeover_withdrawn = true;
     }
-    if catalog.replications.contains_key(&ChangeId(id)) && running().all(|other| other.application != plan.application)
+    if catalog.replications.contains_key(&ChangeId(id))
+        && !catalog.needs_reader_after_stop(plan)
+        && running().all(|other| other.application != plan.application)
     {
         let removed = source.remove_journal_reader(&plan.application, &own).await;
         removed.map_err(remote_error)?;

@@ -8,6 +8,7 @@ use machine::migration::model::replication::{Replicate, ReplicationOptions};
 use machine::{Body, Catalog, ChangeId, ClusterId, MigrationTable, PlanMigration, TimeMs};
 
 use super::engine::{Engine, Source, journal_option, refusal};
+use super::resumption::{self, Reverse};
 use super::tables;
 use crate::apps::programs;
 use crate::codes::ApiError;
@@ -38,6 +39,27 @@ pub(crate) async fn plan_migration(
     }
     let source = Source::fetch(api, &requested.from, &requested.application).await?;
     source.check_request(&api.cluster.catalog(), &requested)?;
+    let catalog = api.fresh_catalog().await?.1;
+    match resumption::find(&catalog, &source, &requested).await? {
+        Some(Reverse::Running(change)) => {
+            let confirmation = confirmation(&catalog, change, source.engine, &requested);
+            repeat(api, request, change, confirmation).await
+        }
+        Some(Reverse::Stopped(entry)) => {
+            announce(api, &source.admin, source.layout.cluster).await?;
+            api.propose_plan(request, Body::Replicate(*entry)).await
+        }
+        None => plan_copy(api, context, request, requested, source).await,
+    }
+}
+
+async fn plan_copy(
+    api: &Api,
+    context: &RequestContext,
+    request: Forward,
+    requested: MigrationPlan,
+    source: Source,
+) -> Result<Written<Planned>, ApiError> {
     let events = requested
         .events
         .unwrap_or(requested.follow && requested.tables.is_empty());
@@ -62,11 +84,8 @@ pub(crate) async fn plan_migration(
     };
     let catalog = api.fresh_catalog().await?.1;
     if let Some(change) = find_existing(&catalog, &plan, &mapping) {
-        let planned = Planned { change: change.0 };
-        return match confirmation(&catalog, change, source.engine, &requested) {
-            Some(body) => api.commit(request, body, false, |_| planned).await,
-            None => Ok(Written::Unchanged(planned)),
-        };
+        let confirmation = confirmation(&catalog, change, source.engine, &requested);
+        return repeat(api, request, change, confirmation).await;
     }
     if requested.follow {
         announce(api, &source.admin, plan.cluster).await?;
@@ -89,6 +108,20 @@ pub(crate) async fn plan_migration(
         }
     };
     api.propose_plan(request, body).await
+}
+
+/// Responds to a request for a migration that is already running.
+async fn repeat(
+    api: &Api,
+    request: Forward,
+    change: ChangeId,
+    confirmation: Option<Body>,
+) -> Result<Written<Planned>, ApiError> {
+    let planned = Planned { change: change.0 };
+    match confirmation {
+        Some(body) => api.commit(request, body, false, |_| planned).await,
+        None => Ok(Written::Unchanged(planned)),
+    }
 }
 
 /// Plans a migration of tables that the source has gained since the running migration `parent` was planned. It has the

@@ -5,6 +5,7 @@ mod engine;
 mod import;
 pub(super) mod mapping;
 mod migrations;
+mod resumption;
 mod sync_schema;
 mod tables;
 mod takeover;

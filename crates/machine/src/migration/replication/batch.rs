@@ -112,7 +112,7 @@ pub(super) struct Batch<'b> {
     pub(super) rows: BTreeMap<RowId, LocalRow>,
     /// The local rows that each source row maps to, by table position and key. Empty unless values are retained.
     pub(super) claimed: BTreeMap<(usize, Bytes), Vec<RowId>>,
-    /// The parts that become displaced values of a main part, each with the space of its table.
+    /// The documents that become displaced values of a local row, each with the space of its table.
     pub(super) displaced_parts: Vec<(RowId, u64, Bytes)>,
 }
 

@@ -8,7 +8,7 @@ use super::sources::Claim;
 use crate::migration::model::journal::RowImage;
 use crate::migration::model::mapping::Mapping;
 use crate::tables::model::json;
-use crate::{MoveProgram, StateError, TimeMs};
+use crate::{Misuse, MoveProgram, StateError, Stop, TimeMs};
 
 /// The time by which this cluster's clock may be behind if the source does not report why it deleted a row. Changing it
 /// requires a new level.
@@ -68,6 +68,42 @@ impl Batch<'_> {
         Ok(())
     }
 
+    /// Gives each row that the later version has split without a main part the latest expiry time of its parts. The groups
+    /// have the times of the parts outside the batch.
+    pub(super) fn join_expiry_times(&mut self) -> Result<(), Stop> {
+        let (pass, mapping) = (self.pass, &self.pass.state.mapping);
+        for (id, local) in self
+            .rows
+            .iter_mut()
+            .filter(|(_, local)| !local.changed_parts.is_empty())
+        {
+            let (table, Some(image)) = (pass.origin.table_of(id.0), &mut local.row.image) else {
+                continue;
+            };
+            let moves = || mapping.directed_moves().filter(|one| one.target == table);
+            if moves().any(|one| matches!(one.direction.document, Some(MoveProgram::Keep { .. }))) {
+                continue;
+            }
+            let positions = moves().filter_map(|one| pass.position_named(one.source));
+            for position in positions.filter(|it| !local.changed_parts.contains(it)) {
+                if let Some(stored) = local.stored.as_ref().filter(|_| !local.is_recreated) {
+                    let (part, source, time) = (pass.table(position), pass.plan.cluster, stored.expires_at);
+                    match self.context.unmap_expiry(part, source, table, &id.1, time) {
+                        Err(Misuse::Stop(stop)) => return Err(stop),
+                        found => local.part_times.extend(found.unwrap_or(Some(time))),
+                    }
+                }
+            }
+            let latest = local
+                .part_times
+                .iter()
+                .copied()
+                .reduce(|one, other| Some(one?.max(other?)));
+            image.expires_at = latest.unwrap_or(image.expires_at);
+        }
+        Ok(())
+    }
+
     /// Returns whether a part of a split row remains although its source row no longer provides it. That is the case if
     /// the source row has expired, and this cluster's version has given the part a longer life.
     ///
@@ -110,6 +146,8 @@ impl Batch<'_> {
                     self.displaced_parts.push((main, part.row.0, stored.document));
                     return Ok(false);
                 }
+                // The source may have deleted the row before it expired, so an operator must accept that the part returns.
+                self.counters(update.position).0.untraced += u64::from(main.is_some());
                 main.is_some()
             }
             UpdateCause::Queued => false,

@@ -48,7 +48,7 @@ impl Running<'_> {
                         shape: sent.shape,
                         successor: None,
                     }
-                } else if has_program && self.origin.is_reverse {
+                } else if (has_program && self.origin.is_reverse) || self.needs_list(position) {
                     Contents::Displaced { rows_of }
                 } else {
                     continue;

@@ -29,6 +29,13 @@ pub(super) enum Kind {
     Unique = 4,
     /// A chunk of the changes of an incomplete source entry. The suffix is the chunk's number.
     Staged = 5,
+    /// The local rows of a source row that a reverse migration's scan has not reached. The suffix is the source row's key.
+    Unscanned = 6,
+    /// A local row, or a part of one, that belongs to such a source row. The suffix is its key and its slot. The value says
+    /// whether the source row's key is known.
+    Unclaimed = 7,
+    /// The progress of creating the two previous kinds. It has no suffix.
+    Listing = 8,
 }
 
 /// The provenance of the source row and of the local row that have the same [`RowId`].

@@ -118,7 +118,10 @@ impl Batch<'_> {
             Some(first) if !times.contains(&row.image.expires_at) => *first,
             Some(_) | None => row.image.expires_at,
         };
-        let document = self.context.unmap_row(table, &update.key, shape)?;
+        let pass = self.pass;
+        let rows = old.iter().map(|it| (pass.origin.table_of(it.row.0), &it.row.1[..]));
+        let rows: Vec<_> = rows.collect();
+        let document = self.context.unmap_row(table, pass.plan.cluster, &rows, shape)?;
         Ok(document.map(|document| RowImage {
             shape,
             document,
@@ -175,7 +178,15 @@ impl Batch<'_> {
         };
         let before = base.derived.as_ref().map(|derived| derived.image.as_ref());
         let after = local.row.image.as_ref();
-        let is_unchanged = base.is_update && before.is_some_and(|before| is_same(before, after));
+        // `before` has the time of only one part.
+        let is_joined = self.pass.state.mapping.moves_backward && !local.part_times.is_empty();
+        let has_new_time = is_joined
+            && base
+                .actual
+                .as_ref()
+                .zip(after)
+                .is_some_and(|(old, new)| old.expires_at != new.expires_at);
+        let is_unchanged = base.is_update && !has_new_time && before.is_some_and(|before| is_same(before, after));
         let is_due = |row: Option<&RowImage>| row.is_some_and(|row| has_expired(row, self.pass.time));
         match (&base.actual, after) {
             (Some(_), _) if is_unchanged => local.row.image.clone_from(&base.actual),

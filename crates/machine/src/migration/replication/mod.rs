@@ -20,10 +20,12 @@ mod pass;
 mod plan;
 mod queue;
 mod request;
+mod resumption;
 mod reverse;
 mod round_trip;
 mod sources;
 mod targets;
+mod unscanned;
 mod verdict;
 
 use bytes::Bytes;
@@ -124,7 +126,8 @@ impl Machine {
     fn discard_abandoned_chunks(&mut self, txn: &mut dyn StateTxn) -> Result<(), StateError> {
         let catalog = &self.catalog;
         let staging = catalog.replications.iter().filter(|(_, state)| state.staged.is_some());
-        let ended = staging.filter(|(id, _)| catalog.running_replication(**id).is_none());
+        let ended = staging
+            .filter(|(id, state)| catalog.running_replication(**id).is_none() && !catalog.may_resume(**id, state));
         for (id, mut state) in ended.map(|(id, state)| (*id, state.clone())).collect::<Vec<_>>() {
             self.discard_chunks(&mut state, txn)?;
             self.catalog_mut().replications.insert(id, state);
@@ -153,12 +156,8 @@ impl Catalog {
             let reason = format!("a takeover depends on migration {change}: wait for it, or abort it");
             return Err(refused("step_refused", reason));
         }
-        if !running.can_rescan_all() && running.retains_values() && running.state.mapping.moves_backward {
-            let reason = format!(
-                "reverse migration {change} cannot scan the source again, because rows were left behind or their keys \
-                 differ. A new migration could not run the source's moves backward, so keep this one while you may \
-                 need a revert"
-            );
+        if !running.can_rescan_all() && running.is_irreplaceable() {
+            let reason = format!("reverse migration {change} cannot scan the source again, because it uses a map");
             return Err(refused("step_refused", reason));
         }
         if !running.can_rescan_all() {

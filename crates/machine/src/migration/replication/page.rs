@@ -50,6 +50,7 @@ impl Machine {
             needs_rescan: false,
             retains_values: running.retains_values(),
             combines_expiry: catalog.has(Feature::Remainders),
+            listed: running.listed_tables(),
         };
         self.trail.clear();
         let applied = self.advance(&mut pass, running, request, page, world);
@@ -99,7 +100,7 @@ impl Machine {
         self.open_missing_stores(pass, running, page);
         self.apply_changes(pass, page, world)?;
         pass.state.cursor = Some(page.next);
-        if !page.is_current {
+        if !page.is_current || !self.list_unscanned(pass, world)? {
             return Ok(());
         }
         for (position, (requested, table)) in request.tables.iter().zip(&page.tables).enumerate() {
@@ -314,6 +315,9 @@ fn known_rows(
     let range = (source.scan.as_deref().unwrap_or_default(), until.map(|key| &key[..]));
     if !pass.is_reverse() {
         return pass.ledger.list(state, (Kind::Record, source.space), range, limit);
+    }
+    if pass.listed.contains(&position) {
+        return pass.ledger.list(state, (Kind::Unscanned, source.space), range, limit);
     }
     let (mut rows, mut cut) = (BTreeMap::new(), None);
     for name in pass.state.mapping.targets_of(&pass.plan.tables[position], position) {

@@ -89,6 +89,7 @@ pub(super) fn plan(
         Ok(prepared) => prepared,
         Err(reason) => return refused("migration_invalid", reason),
     };
+    let state = catalog.take_resumed_state(&plan, state);
     catalog.journals.entry(plan.application.clone()).or_default();
     catalog.origins.insert(state.origin, origin);
     let change = begin(catalog, at, plan);

@@ -82,9 +82,12 @@ impl Machine {
     ) -> Result<(), Fault> {
         let (index, keys) = self.rows_with_value(pass, suffix, &*world.txn)?;
         for (number, key) in keys.iter().enumerate().rev().filter(|_| keys.len() > 1) {
-            let Some((position, source_key)) = source_of(pass, &(space, key.clone()), &*world.txn)? else {
+            let Some((position, mut source_key)) = source_of(pass, &(space, key.clone()), &*world.txn)? else {
                 continue;
             };
+            if pass.listed.contains(&position) {
+                source_key = self.trace_duplicate(pass, position, (space, key.clone()), world)?;
+            }
             if pass.is_skipped(position, &source_key) {
                 // The item stays queued, because further rows may have the value.
                 return self.apply_batch(pass, &[queued(position, source_key)], world);
@@ -144,7 +147,7 @@ fn next_items(pass: &Pass<'_>, state: &dyn StateRead) -> Result<Option<Items>, S
 /// Returns the table position and the key of a source row that a local row is derived from.
 fn source_of(pass: &Pass<'_>, row: &RowId, state: &dyn StateRead) -> Result<Option<(usize, Bytes)>, StateError> {
     if pass.is_reverse() {
-        // A reverse migration defers checks only for a scan, which requires unchanged keys.
+        // A reverse migration has no provenance, so the caller must trace a key that a move has changed.
         let (table, mut specs) = (pass.origin.table_of(row.0), pass.plan.tables.iter().enumerate());
         let position = specs.position(|(at, spec)| pass.state.mapping.targets_of(spec, at).contains(table));
         return Ok(position.map(|position| (position, row.1.clone())));

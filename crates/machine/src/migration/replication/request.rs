@@ -11,9 +11,6 @@ use crate::migration::model::mapping::Mapping;
 use crate::migration::model::replication::{Origin, Replication, ReplicationVerdict};
 use crate::{Catalog, ChangeId, Migration, MigrationTable, MoveProgram, Subject, TableId, Version, limits};
 
-/// The advice for a reverse migration that cannot continue.
-const NO_REVERT: &str = "no revert is possible; to go back, stop this migration and start a new one with --overwrite";
-
 /// A verified migration that is in progress.
 #[derive(Clone, Copy)]
 pub(super) struct Running<'c> {
@@ -137,12 +134,44 @@ impl Running<'_> {
         filling.all(|space| self.migration.plan.tables.iter().any(|spec| space.is_for(spec)))
     }
 
-    /// Returns whether a scan can repair a table. A reverse migration has no provenance, so it must be able to delete
-    /// every local row whose key the source lacks.
-    fn can_rescan(self, position: usize) -> bool {
-        if !self.origin.is_reverse {
-            return true;
+    /// Returns whether a revert depends on this migration, because a new one could not run the source's moves backward.
+    pub(super) fn is_irreplaceable(self) -> bool {
+        self.origin.is_reverse && self.retains_values() && self.state.mapping.moves_backward
+    }
+
+    /// Returns the advice for a reverse migration that cannot continue.
+    fn advice(self) -> &'static str {
+        if self.is_irreplaceable() {
+            "no revert to this version is possible; to return to this cluster, stop this migration, upgrade the \
+             application to the source's version, and start a new migration with --overwrite"
+        } else {
+            "no revert is possible; to go back, stop this migration and start a new one with --overwrite"
         }
+    }
+
+    /// Returns whether a scan can repair a table. A reverse migration has no provenance, so it must be able to find the
+    /// local rows whose source rows were deleted.
+    fn can_rescan(self, position: usize) -> bool {
+        if self.is_irreplaceable() {
+            return self.has_same_keys(position) || self.needs_list(position);
+        }
+        !self.origin.is_reverse || (self.state.options.mirrors_source && self.has_same_keys(position))
+    }
+
+    pub(super) fn needs_list(self, position: usize) -> bool {
+        let is_moved = self.state.mapping.consumes(&self.migration.plan.tables[position].to);
+        self.is_irreplaceable() && is_moved && !self.has_same_keys(position)
+    }
+
+    /// See [`super::pass::Pass::listed`].
+    pub(super) fn listed_tables(self) -> Vec<usize> {
+        (0..self.state.sources.len())
+            .filter(|it| self.needs_list(*it))
+            .collect()
+    }
+
+    /// Returns whether a table's rows can be removed from the local rows with the same keys, even if they never existed.
+    fn has_same_keys(self, position: usize) -> bool {
         let (tables, mapping) = (&self.migration.plan.tables, &self.state.mapping);
         let spec = &tables[position];
         // Source tables can share a target only if each provides certain fields of its rows.
@@ -163,9 +192,7 @@ impl Running<'_> {
                 .collect();
             fillers.len() == 1 || fillers.len() == parts.filter(|one| fillers.contains(&one.source)).count()
         };
-        self.state.options.mirrors_source
-            && !mapping.changes_keys(spec, position)
-            && mapping.targets_of(spec, position).iter().all(is_separable)
+        !mapping.changes_keys(spec, position) && mapping.targets_of(spec, position).iter().all(is_separable)
     }
 
     pub(super) fn can_rescan_all(self) -> bool {
@@ -289,14 +316,15 @@ impl Running<'_> {
                     .to_owned(),
             );
         }
+        let advice = self.advice();
         match page.status {
             PageStatus::UnknownReader if self.origin.is_reverse => Err(format!(
-                "the source no longer records its changes for this cluster: {NO_REVERT}"
+                "the source no longer records its changes for this cluster: {advice}"
             )),
             PageStatus::UnknownReader => Err("the source does not record its changes for this cluster".to_owned()),
-            PageStatus::Gap if !self.can_rescan_all() => Err(format!(
-                "the source trimmed changes before they were copied: {NO_REVERT}"
-            )),
+            PageStatus::Gap if !self.can_rescan_all() => {
+                Err(format!("the source trimmed changes before they were copied: {advice}"))
+            }
             PageStatus::Gap => Ok(()),
             PageStatus::Continuous if request.tables.len() != plan.tables.len() || !is_well_formed(request, page) => {
                 Err("the source sent a malformed page".to_owned())
@@ -307,7 +335,7 @@ impl Running<'_> {
 
     fn check_tables(self, page: &SourcePage) -> Result<(), String> {
         let plan = &self.migration.plan;
-        let application = &plan.application;
+        let (application, advice) = (&plan.application, self.advice());
         // The old cluster may not know the successor's version, so a reverse migration checks only its own side.
         let needs_other_moves = if self.origin.is_reverse {
             self.has_moved_rows(page)
@@ -324,7 +352,7 @@ impl Running<'_> {
             let (spec, name) = (&plan.tables[position], &plan.tables[position].from);
             let is_lost = self.is_discontinuous(position, table.as_ref()) && !self.can_rescan(position);
             if is_lost || self.has_source_moved(position, page) {
-                return Err(format!("the source has replaced or removed table {name}: {NO_REVERT}"));
+                return Err(format!("the source has replaced or removed table {name}: {advice}"));
             }
             if let Some((before, table)) = self.state.sources[position].shape.zip(table.as_ref())
                 && before != table.shape

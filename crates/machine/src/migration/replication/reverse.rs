@@ -42,23 +42,22 @@ impl Batch<'_> {
                         Some(before) if is_covered && !was_left_out => self.previous_outputs(*position, key, before)?,
                         Some(_) | None => Vec::new(),
                     };
-                    (old_outputs, after.as_ref())
+                    (Some(old_outputs), after.as_ref())
                 }
                 UpdateCause::Scanned { row, .. } => {
                     self.counters(*position).0.consumed.replace(None, hash(row));
-                    (self.possible_outputs(*position, key), row.as_ref())
+                    (None, row.as_ref())
                 }
                 // Only a duplicate that the operator has skipped is queued.
-                UpdateCause::Queued => (self.possible_outputs(*position, key), None),
+                UpdateCause::Queued => (None, None),
             };
             let first_claim = claims.len();
-            if self.take_skip(*position, key) {
-                self.leave_out(*position, key, true)?;
-            } else if let Some(after) = after
-                && !(is_covered && self.map_row(*position, key, &after.image, &[], &mut claims)?)
-            {
-                self.leave_out(*position, key, false)?;
-            } else {
+            let is_mapped = self.map_or_leave_out(*position, key, after, &mut claims)?;
+            let old_outputs = match old_outputs {
+                Some(known) => known,
+                None => self.scanned_outputs(update, &claims[first_claim..])?,
+            };
+            if is_mapped {
                 let added = self.add_bases(update, (&old_outputs, &claims[first_claim..]), &mut bases);
                 added.map_err(|misuse| Fault::of(*position, key, misuse))?;
             }
@@ -75,15 +74,40 @@ impl Batch<'_> {
         }
         self.delete_emptied_rows(&|id| recreated.contains(id));
         for (claim, is_new) in claims.into_iter().zip(are_new) {
+            self.evict_unscanned(&claim)?;
             if is_new {
                 self.require_vacant(&claim)?;
             }
             self.claim(claim)?;
         }
-        self.combine_expiry_times()?;
+        if self.pass.retains_values && self.pass.state.mapping.moves_backward {
+            self.join_expiry_times()?;
+        } else {
+            self.combine_expiry_times()?;
+        }
         self.merge(bases)?;
         self.delete_emptied_rows(&|_| true);
         Ok(())
+    }
+
+    /// Adds the outputs of a row to `claims`. Returns `false` if the row is skipped or filtered.
+    fn map_or_leave_out(
+        &mut self,
+        position: usize,
+        key: &Bytes,
+        row: Option<&SourceRow>,
+        claims: &mut Vec<Claim>,
+    ) -> Result<bool, Fault> {
+        let is_skipped = self.take_skip(position, key);
+        let is_mapped = match row {
+            _ if is_skipped => false,
+            Some(row) => self.pass.covers(position, key) && self.map_row(position, key, &row.image, &[], claims)?,
+            None => true,
+        };
+        if !is_mapped {
+            self.leave_out(position, key, is_skipped)?;
+        }
+        Ok(is_mapped)
     }
 
     /// Counts and records a skipped or filtered row.
@@ -140,6 +164,21 @@ impl Batch<'_> {
         source.transformed = transformed;
         source.untraced += u64::from(!is_traced);
         Ok(claims.into_iter().map(|claim| claim.output).collect())
+    }
+
+    /// Returns the outputs that a scanned or queued row had before it was mapped to `claims`.
+    fn scanned_outputs(&mut self, update: &Update, claims: &[Claim]) -> Result<Vec<Output>, StateError> {
+        if self.pass.listed.contains(&update.position) {
+            return self.take_unscanned(update, claims);
+        }
+        let mut outputs = self.possible_outputs(update.position, &update.key);
+        // If rows were left behind at the switch, the source may never have had this one.
+        let is_missing = matches!(update.cause, UpdateCause::Scanned { row: None, .. });
+        if is_missing && !outputs.is_empty() && !self.pass.state.options.mirrors_source {
+            self.counters(update.position).0.untraced += 1;
+            outputs.clear();
+        }
+        Ok(outputs)
     }
 
     /// Returns every output that a row can have in a table that does not change keys. A row outside the scope has none.

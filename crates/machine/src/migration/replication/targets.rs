@@ -28,6 +28,8 @@ pub(super) struct LocalRow {
     pub(super) original: Option<Row>,
     /// The expiry times of the parts that the batch has written, if the row gets the latest of them.
     pub(super) part_times: Vec<Option<TimeMs>>,
+    /// The positions of the source tables whose parts the batch has written or removed.
+    pub(super) changed_parts: Vec<usize>,
     /// The local values that the batch overwrites.
     pub(super) displaced: Vec<Item>,
     /// Whether the batch has deleted the row, which ends its remainders even if the row is claimed again.
@@ -42,7 +44,7 @@ pub(super) struct LocalRow {
 
 impl Batch<'_> {
     /// Returns the pending state of a local row, and attributes it to a source row.
-    fn local_row(&mut self, id: &RowId, position: usize, key: &Bytes) -> Result<&mut LocalRow, StateError> {
+    pub(super) fn local_row(&mut self, id: &RowId, position: usize, key: &Bytes) -> Result<&mut LocalRow, StateError> {
         let source = (position, key.clone());
         let mut local = match self.rows.remove(id) {
             Some(known) => known,
@@ -78,6 +80,7 @@ impl Batch<'_> {
             row,
             original: None,
             part_times: Vec::new(),
+            changed_parts: Vec::new(),
             displaced: Vec::new(),
             is_recreated: false,
             is_claimed: false,
@@ -101,6 +104,7 @@ impl Batch<'_> {
             has_other_parts = !target.owners.is_empty();
         }
         let local = self.local_row(&output.row, position, key)?;
+        local.changed_parts.extend(output.patch.as_ref().map(|_| position));
         let before = std::mem::take(&mut local.row);
         let Some(patch) = output.patch.as_ref().filter(|_| has_other_parts) else {
             return Ok(());
@@ -162,6 +166,7 @@ impl Batch<'_> {
         }
         let local = self.local_row(id, position, key)?;
         local.is_claimed = true;
+        local.changed_parts.extend(shares_expiry.then_some(position));
         (local.part_times).extend(shares_expiry.then_some(claim.mapped.image.expires_at));
         local.original.clone_from(&claim.mapped.original);
         local.is_recreated |= retains_values && local.row.image.is_none() && local.stored.is_some();

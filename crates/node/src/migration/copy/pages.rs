@@ -137,7 +137,10 @@ impl Copier {
         for (change, plan) in ended {
             let is_alike =
                 |other: &PlanMigration| (other.cluster, &other.application) == (plan.cluster, &plan.application);
-            if followed.values().any(is_alike) || has_ended_in_takeover(catalog, change) {
+            if followed.values().any(is_alike)
+                || catalog.needs_reader_after_stop(&plan)
+                || has_ended_in_takeover(catalog, change)
+            {
                 continue;
             }
             let removed = async {

@@ -135,7 +135,10 @@ pub(super) async fn notify_source(
     running.retain(|one| one.cluster == stopped.cluster && !one.stage.is_final());
     let served = admin.handover().await?;
     let withdraws = running.iter().all(|one| !one.follow) && !served.predecessors.contains(&stopped.cluster);
+    // The leader decides whether such a migration may have to be continued.
+    let reverses_moves = stopped.reverse_since.is_some() && !stopped.mapping.moves.is_empty();
     let removes_reader = stopped.engine == Some(MigrationEngine::Journal)
+        && !reverses_moves
         && running.iter().all(|one| one.application != stopped.application);
     let withdrawal = HandoverRequest {
         cluster: stopped.cluster.clone(),

@@ -6,7 +6,8 @@ use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use super::import;
-use crate::binary::{CommandLine, assert_mentions, cluster};
+use crate::binary::{CommandLine, app, assert_mentions, cluster};
+use crate::tables::package;
 use crate::wait::wait_until;
 
 const SET_ZONE: [&str; 4] = [
@@ -204,6 +205,38 @@ async fn returning_deleted_rows_need_acceptance() {
     pair.target.ok(&pair.start(&["--follow", "--overwrite"]));
     let refused = pair.target.run(&["migrate", "switch", "--from", &pair.from]);
     assert!(refused.code == 1 && refused.err.contains(stale), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_reverse_migration_of_moves_continues() {
+    let pair = Pair::new().await;
+    let next = app("resources-2").display().to_string();
+    pair.target.ok(&["app", "upgrade", "resources", &next, "--finalize"]);
+    pair.target.ok(&pair.start(&["--follow"]));
+    pair.target.ok(&["migrate", "switch", "--from", &pair.from]);
+    let admin = pair.admin(&pair.blue).here();
+    let reverse = async || admin.migrations().await.unwrap().migrations.pop();
+    wait_until(&pair.environment, async || reverse().await.is_some()).await;
+    pair.source
+        .ok(&["migrate", "stop", &reverse().await.unwrap().id.to_string()]);
+    pair.target.ok(&REMOVE);
+    pair.target.ok(&SET_ZONE);
+    let green = pair.green.nodes()[0].http();
+    for _ in 0..2 {
+        pair.source
+            .ok(&["migrate", "start", "--from", green, "--app", "resources", "--follow"]);
+    }
+    // An upgrade that has been reverted does not prevent the revert of the cutover.
+    let third = package("resources-2", "resources.wasm", |it| {
+        it.replacen("version = 2\n", "version = 3\n", 1)
+    });
+    pair.target
+        .ok(&["app", "upgrade", "resources", &third.path().display().to_string()]);
+    let change = pair.target.json(&["app", "show", "resources"])["reversible"].to_string();
+    pair.target.ok(&["change", "revert", &change]);
+    pair.target.ok(&["migrate", "revert"]);
+    assert_mentions(&pair.source.ok(&["get", "resources", "resources", "r0000"]), &["east"]);
+    assert_ne!(pair.source.run(&["get", "resources", "resources", "r0001"]).code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

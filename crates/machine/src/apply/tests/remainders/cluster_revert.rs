@@ -186,6 +186,8 @@ fn rescan_keeps_parts_that_outlived_their_row() {
         clusters.trim_journal();
         clusters.catch_up();
     }
+    // A scan cannot tell whether `during` has expired or was deleted.
+    assert_eq!(clusters.replication().sources[0].untraced, 1);
     clusters.switch();
     assert_eq!(
         clusters.serving.rows("codes"),
@@ -321,4 +323,61 @@ fn expiring_part_marks_its_merged_table() {
     clusters.serving.write(rows);
     clusters.catch_up();
     assert_eq!(clusters.following.catalog().expiring.len(), 1);
+}
+
+#[test]
+fn joined_row_expires_with_its_last_part() {
+    let program = Rc::new(|name: &str, input: Value| {
+        let (verb, field) = name.split_once('_').unwrap();
+        let mut row = input["target"]
+            .as_object()
+            .filter(|_| verb == "join")
+            .cloned()
+            .unwrap_or_default();
+        row.remove(field);
+        row.extend(input["document"].get(field).map(|value| (field.into(), value.clone())));
+        json!((!row.is_empty()).then_some(row))
+    });
+    let part = |it| {
+        table_move(
+            "whole",
+            it,
+            programs("", &format!("take_{it}")),
+            programs("", &format!("join_{it}")),
+        )
+    };
+    let layouts = [
+        &moves::layout(&["whole"], &[]),
+        &moves::layout(&["a", "b"], &["a", "b"].map(part)),
+    ];
+    for is_rescanned in [false, true] {
+        let mut clusters = Clusters::new([LEVEL_MAX; 2], layouts, Rc::new(|_, _, _| None), program.clone());
+        clusters.serving.put("whole", "routed", json!({"a": 1}));
+        for key in ["both", "rewritten", "one", "removed"] {
+            clusters.serving.put("whole", key, json!({"a": 1, "b": 1}));
+        }
+        clusters.switch();
+        for writes in [
+            json!([
+                ["/until/a", "routed", 10_000],
+                ["/until/a", "both", 10_000],
+                ["/until/a", "one", 10_000]
+            ]),
+            json!([
+                ["/until/b", "both", 10_000],
+                ["/until/b", "rewritten", 10_000],
+                ["/until/a", "removed", 10_000]
+            ]),
+            json!([["b", "removed", null], ["/until/a", "rewritten", 10_000],
+                ["b", "rewritten", {"b": 1, "own": 1}], ["/until/b", "rewritten", 10_000]]),
+        ] {
+            clusters.serving.write(writes);
+        }
+        if is_rescanned {
+            clusters.trim_journal();
+        }
+        clusters.switch();
+        clusters.serving.run_timers(10_000);
+        assert_eq!(clusters.serving.rows("whole"), json!({"one": {"a": 1, "b": 1}}));
+    }
 }

@@ -11,6 +11,7 @@ pub(super) struct Clusters {
     pub(super) following: Shop,
     tables: Vec<MigrationTable>,
     mapping: Mapping,
+    pub(super) mirrors_source: bool,
     /// The migration that runs in the following cluster.
     change: ChangeId,
 }
@@ -52,6 +53,7 @@ impl Clusters {
                 moves: moves.collect(),
                 ..Mapping::default()
             },
+            mirrors_source: true,
             change: ChangeId(0),
         };
         clusters.follow(None);
@@ -67,7 +69,7 @@ impl Clusters {
         };
         let options = ReplicationOptions {
             source_history: source.history().unwrap().0,
-            mirrors_source: true,
+            mirrors_source: self.mirrors_source,
             ..ReplicationOptions::default()
         };
         let (mapping, cluster) = (self.mapping.clone(), self.following.catalog().cluster.id);
@@ -88,29 +90,51 @@ impl Clusters {
     /// Applies pages until the copy is verified.
     #[track_caller]
     pub(super) fn catch_up(&mut self) {
+        while self.apply_page(usize::MAX) {}
+        let (state, catalog) = (self.replication(), self.following.catalog());
+        assert!(
+            catalog.page_request(self.change, 1).is_some(),
+            "stuck: {:?}",
+            catalog.changes[&self.change]
+        );
+        assert!(matches!(state.verdict, ReplicationVerdict::Equal { .. }), "{state:?}");
+    }
+
+    /// Returns `false` if the migration is current or stuck.
+    pub(super) fn apply_page(&mut self, changes_max: usize) -> bool {
         self.complete_digests();
         let (source, change) = (&self.serving, self.change);
         self.following.run.time = self.following.run.time.max(source.run.time);
-        while let Some(request) = self.following.catalog().page_request(change, 2) {
-            let pending = source.run.machine.source_page("notes", &request, &source.run.rows);
-            let pending = pending.unwrap();
-            let (stream, offsets) = pending.events_needed();
-            let events = source.run.rows.events.iter();
-            let events = events.filter(|(name, event)| *name == stream && offsets.contains(&event.offset));
-            let events: Vec<Event> = events.map(|(_, event)| event.clone()).collect();
-            let page = pending.finish(Some(&events), &mut source.code()).unwrap();
-            if !self.following.catalog().has_news(change, &page) {
-                let state = &self.following.catalog().replications[&change];
-                assert!(matches!(state.verdict, ReplicationVerdict::Equal { .. }), "{state:?}");
-                return;
-            }
+        let Some(request) = self.following.catalog().page_request(change, 2) else {
+            return false;
+        };
+        let pending = source.run.machine.source_page("notes", &request, &source.run.rows);
+        let pending = pending.unwrap();
+        let (stream, offsets) = pending.events_needed();
+        let events = source.run.rows.events.iter();
+        let events = events.filter(|(name, event)| *name == stream && offsets.contains(&event.offset));
+        let events: Vec<Event> = events.take(changes_max).map(|(_, event)| event.clone()).collect();
+        let page = pending.finish(Some(&events), &mut source.code()).unwrap();
+        let has_news = self.following.catalog().has_news(change, &page);
+        if has_news {
             let output = (self.following).apply(Body::Replicate(Replicate::Page { change, request, page }));
             assert!(matches!(output, Output::Decision(Decision::Done { .. })), "{output:?}");
         }
-        panic!(
-            "the migration is stuck: {:?}",
-            self.following.catalog().changes[&change]
-        );
+        has_news
+    }
+
+    /// Applies pages until a row blocks the migration, skips that row, and returns its key.
+    pub(super) fn skip_stuck_row(&mut self) -> Bytes {
+        while self.apply_page(usize::MAX) {}
+        let (_, key) = self.replication().last_stuck.clone().unwrap();
+        self.following.run.control(Body::ControlMigration(ControlMigration {
+            change: self.change,
+            paused: None,
+            rate: None,
+            skip: true,
+            source_error: None,
+        }));
+        key
     }
 
     /// Makes the following cluster take over, and starts the migration in the opposite direction.
@@ -135,6 +159,16 @@ impl Clusters {
         assert_eq!(self.following.run.step(self.change, Step::Abort), "done");
         let cluster = self.following.catalog().cluster.id;
         self.serving.control_journal(JournalStep::RemoveReader { cluster });
+    }
+
+    /// Stops a reverse migration that runs moves backward, and continues it after `meanwhile`.
+    pub(super) fn interrupt(&mut self, meanwhile: impl FnOnce(&mut Clusters)) {
+        assert_eq!(self.following.run.step(self.change, Step::Abort), "done");
+        meanwhile(self);
+        let source = self.serving.catalog().cluster.id;
+        let stopped = self.following.catalog().backward_migrations(source, "notes").next();
+        let since = stopped.unwrap().2.since;
+        self.follow(since);
     }
 
     /// Returns the state of the running migration.

@@ -217,16 +217,24 @@ fn check_clusters(mut plan: Plan, operations: &[Operation]) -> Result<(), TestCa
     plan.is_reshaped = false;
     let layouts = [&Layout::new(&plan.tables(false), &[]), &plan.layout()];
     let mut clusters = Clusters::new([LEVEL_MAX; 2], layouts, Rc::new(|_, _, _| None), Rc::new(program));
-    let (mut entities, mut is_new) = ([Entity::default(); KEYS], false);
+    let (mut entities, mut is_new, mut is_current) = ([Entity::default(); KEYS], false, false);
     for operation in operations.iter().chain(&[Operation::Advance; 2]) {
         match *operation {
-            Operation::Command(writes) => clusters.serving.write(command(plan, is_new, &mut entities, writes)),
+            Operation::Command(writes) => {
+                clusters.serving.write(command(plan, is_new, &mut entities, writes));
+                // A scan misses the writes between two states, so it must follow a single one.
+                if is_new && is_current && !writes.iter().flatten().any(|it| it.recreates) {
+                    clusters.trim_journal();
+                    clusters.catch_up();
+                }
+            }
             Operation::Advance => {
                 clusters.switch();
                 is_new = !is_new;
             }
             Operation::Work | Operation::Abort => clusters.catch_up(),
         }
+        is_current = matches!(operation, Operation::Work);
         agrees(&clusters.serving, plan, is_new, &entities)?;
     }
     if is_new {

@@ -311,18 +311,20 @@ fn check_clusters(level: Level, generations: Vec<Generation>, operations: &[Oper
         match operation {
             Operation::Advance | Operation::Trap(..) => {
                 clusters.switch();
+                is_rescanned &= has_conversion;
                 model.stage = model.stage.is_none().then_some(Stage::Switched);
             }
             Operation::Work | Operation::Settle | Operation::End => clusters.catch_up(),
             // A scan misses the writes between two states, so it must follow a single one.
             Operation::Fix => {
                 clusters.catch_up();
-                is_rescanned = has_conversion;
+                is_rescanned = has_conversion || model.side() == 1;
             }
             write => {
                 clusters.serving.run.time = clusters.serving.run.time.max(clusters.following.run.time);
                 std::mem::swap(&mut model.shop, &mut clusters.serving);
                 let is_update = matches!(write, Operation::Set { key, .. } if model.rows.contains_key(key));
+                let is_update = is_update || matches!(write, Operation::Delete(_));
                 if let (Operation::Set { key, field, .. }, 0) = (write, model.side()) {
                     *old_writes.entry((*key, *field)).or_default() += 1;
                 }

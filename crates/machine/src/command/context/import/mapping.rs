@@ -13,7 +13,7 @@ use crate::migration::model::mapping::{MappedMove, MappedRow, MappedTable, Mappi
 use crate::tables::model::json;
 use crate::tables::model::moves::dropped_field;
 use crate::tables::model::moves::fields::with_fields_of;
-use crate::{Feature, Misuse, MoveProgram, Row, Shape, TransformFailure, limits};
+use crate::{Feature, Misuse, MoveProgram, Row, TransformFailure, limits};
 
 impl CommandContext<'_> {
     /// Returns the target rows of a source row. `looked_up` has the document of each of the table's lookups.
@@ -72,34 +72,6 @@ impl CommandContext<'_> {
             }
         }
         Ok(keys)
-    }
-
-    /// Returns the source row that the local rows under `key` map back to. The table's moves must not change keys.
-    /// `shape` is the shape in which the source sends the table.
-    pub(crate) fn unmap_row(
-        &mut self,
-        table: MappedTable<'_>,
-        key: &[u8],
-        shape: Shape,
-    ) -> Result<Option<Bytes>, Misuse> {
-        let (mapping, name) = (table.mapping, table.spec.to.as_str());
-        if !mapping.consumes(name) {
-            return self.stored_as(name, key, Some(shape));
-        }
-        let mut document = None;
-        for one in mapping.moves_from(name) {
-            let program = one.opposite.document.as_ref();
-            if let Some(row) = self.stored_as(one.target, key, program.is_none().then_some(shape))? {
-                document = match program {
-                    Some(program) => {
-                        let name = RowName::of_move(one, key);
-                        self.combine(name, program, Some(&row), document.as_deref())?
-                    }
-                    None => Some(row),
-                };
-            }
-        }
-        Ok(document)
     }
 
     fn in_target_shape(&mut self, output: Output<'_>) -> Result<MappedRow, Misuse> {
@@ -183,7 +155,12 @@ impl CommandContext<'_> {
     }
 
     /// Returns a row's key in a move's target table, or `None` if the move does not apply to the row.
-    fn moved_key(&mut self, one: MappedMove<'_>, key: &Bytes, document: &[u8]) -> Result<Option<Bytes>, Misuse> {
+    pub(super) fn moved_key(
+        &mut self,
+        one: MappedMove<'_>,
+        key: &Bytes,
+        document: &[u8],
+    ) -> Result<Option<Bytes>, Misuse> {
         let Some(program) = &one.direction.key else {
             return Ok(Some(key.clone()));
         };
@@ -238,7 +215,7 @@ impl CommandContext<'_> {
 }
 
 impl<'r> RowName<'r> {
-    fn of_move(one: MappedMove<'r>, key: &'r [u8]) -> RowName<'r> {
+    pub(super) fn of_move(one: MappedMove<'r>, key: &'r [u8]) -> RowName<'r> {
         RowName {
             from: one.source,
             to: one.target,

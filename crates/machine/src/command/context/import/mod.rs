@@ -4,6 +4,7 @@ mod mapping;
 mod metadata;
 mod patch;
 mod programs;
+mod unmapping;
 
 use bytes::Bytes;
 

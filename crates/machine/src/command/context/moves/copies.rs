@@ -81,6 +81,30 @@ impl<'a> CommandContext<'a> {
         Ok(false)
     }
 
+    /// Returns the group that a row of the table `local` has for the table `target` of the cluster `source`.
+    pub(in crate::command::context) fn group_from(
+        &self,
+        source: ClusterId,
+        target: &str,
+        local: &str,
+        key: &[u8],
+    ) -> Result<Option<Group>, Misuse> {
+        let (id, _) = self.tables.find(local)?;
+        for store in self
+            .stores()
+            .iter()
+            .filter(|it| it.table == target && it.has_source(id))
+        {
+            if let Some(group) = self
+                .group_of(store, id, key)?
+                .filter(|it| it.copied_from == Some(source))
+            {
+                return Ok(Some(group));
+            }
+        }
+        Ok(None)
+    }
+
     /// Removes the groups of the target rows `copied`, and of the source rows that are about to be `written`. The writes
     /// would otherwise displace their values.
     pub(crate) fn detach_groups(

@@ -74,7 +74,11 @@ fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> O
         return None;
     }
     // A verified reverse migration converts the rows of the version that the source ran when it took over.
-    let activated = application.history.iter().map(|switch| Index(switch.index)).max();
+    let ran_at = |since: Index| {
+        let earlier = application.history.iter().filter(|switch| switch.index <= since.0);
+        let last = earlier.max_by_key(|switch| switch.index);
+        application.history.is_empty() || last.is_some_and(|switch| switch.version == version.0)
+    };
     // So does a migration that has replaced it, unless that version moves rows.
     let mut versions = application
         .versions
@@ -83,10 +87,7 @@ fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> O
     let has_moves = versions.any(|it| it.moves.iter().any(|one| one.since.is_none_or(|since| since > own.0)));
     let may_replace = assessment.is_revert() && !has_moves && catalog.has(Feature::Remainders);
     let is_converted = assessment.following().any(|(id, migration)| {
-        let is_unchanged = migration
-            .plan
-            .since
-            .map_or(may_replace, |since| activated <= Some(since));
+        let is_unchanged = migration.plan.since.map_or(may_replace, ran_at);
         migration.plan.application == *name && catalog.replications.contains_key(&id) && is_unchanged
     });
     let (status, message) = if is_converted {

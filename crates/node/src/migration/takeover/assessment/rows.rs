@@ -114,8 +114,8 @@ fn untraced(migration: &Migration, replication: &Replication) -> Vec<Finding> {
         tables.map(|(spec, source)| (format!("{}.{}", migration.plan.application, spec.from), source.untraced));
     let finding = |(table, count): (String, u64)| {
         let message = format!(
-            "changes of table {table} whose earlier rows were not found at the destination, which may still have \
-             outdated copies: {count}"
+            "changes of table {table} that could not be matched with the destination's rows, so that outdated or \
+             deleted rows may return: {count}"
         );
         let name = format!("{table}:untraced");
         Finding::new("untraced_rows", FindingStatus::Loss, name, message).with_count(count)
