@@ -28,6 +28,11 @@ pub(crate) fn recorded_problem(catalog: &Catalog, id: ChangeId, migration: &Migr
             migration.source_error
         )));
     }
+    if migration.paused && migration.plan.since.is_some() {
+        return Some(ProblemKind::RevertUnavailable.with(format!(
+            "{name} is paused, so the cutover cannot be reverted: run `seachange migrate resume {id}`"
+        )));
+    }
     let ReplicationVerdict::Different { index, tables } = &catalog.replications.get(&id)?.verdict else {
         return None;
     };
@@ -121,6 +126,18 @@ mod tests {
             readiness: BTreeMap::new(),
             switch_index: None,
             history: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn paused_reverse_migration_is_reported_at_once() {
+        let Subject::Migration(mut migration) = following().subject else {
+            unreachable!()
+        };
+        for (since, kind) in [(None, None), (Some(Index(3)), Some(ProblemKind::RevertUnavailable))] {
+            (migration.paused, migration.plan.since) = (true, since);
+            let problem = recorded_problem(&Catalog::default(), ChangeId(4), &migration);
+            assert_eq!(problem.map(|it| it.kind), kind);
         }
     }
 

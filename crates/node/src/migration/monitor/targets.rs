@@ -108,8 +108,9 @@ impl Contact {
         let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
         (!missing.is_empty() && now - self.expected_since > REVERSE_START_MAX).then(|| {
             ProblemKind::RevertUnavailable.with(format!(
-                "cluster {name} has no reverse migration of {missing}, so takeover {id} cannot be reverted: its \
-                 leader's log has the reason; if you do not need to revert, run `seachange migrate finalize`"
+                "cluster {name} has no reverse migration of {missing}, so takeover {id} cannot be reverted: if it \
+                 was stopped, run `seachange migrate start --follow --overwrite` in that cluster with this one as the \
+                 source, and otherwise see its leader's log; if you do not need to revert, run `seachange migrate finalize`"
             ))
         })
     }
