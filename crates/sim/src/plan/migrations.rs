@@ -99,6 +99,10 @@ impl Plan {
             (MigrationStep::Finalize, 500),
         ];
         for (step, _) in per_mille.into_iter().filter(|(_, chance)| self.rng.per_mille(*chance)) {
+            let has_next_tickets = tickets == Some(MigrationStep::InstallNextTickets);
+            if step == MigrationStep::Revert && has_next_tickets && steps.contains(&MigrationStep::TrimJournal) {
+                steps.push(MigrationStep::InterruptTickets);
+            }
             steps.push(step);
             if step == MigrationStep::Revert && mapping == Some(MigrationMapping::Lookup) {
                 steps.push(MigrationStep::Follow);

@@ -21,6 +21,7 @@ use crate::operator;
 use crate::oracles::watch::Finding;
 use crate::workloads::context::ensure;
 use crate::workloads::reverts::application::{self as tickets, APPLICATION as TICKETS};
+use crate::workloads::reverts::model::Operation;
 
 /// Everything that has to be migrated in every run. Each name has at least one migration.
 const SUBJECTS: [&str; 5] = [APPLICATION, "documents", "ledger", "bench", TOPICS_APPLICATION];
@@ -53,6 +54,8 @@ pub enum Step {
     Follow,
     /// Trims changes from the journals that the following cluster has not read.
     TrimJournal,
+    /// Stops the reverse migration of [`Step::InstallNextTickets`], trims its journal, and starts it again.
+    InterruptTickets,
     /// Changes a copied row in the following cluster, attempts a switch, and then overwrites the row.
     Diverge,
     /// Makes the following cluster take over.
@@ -67,7 +70,7 @@ pub enum Step {
 
 impl Step {
     /// Every step.
-    pub const ALL: [Step; 14] = [
+    pub const ALL: [Step; 15] = [
         Step::InstallNext,
         Step::InstallShop(Mapping::Filter),
         Step::InstallShop(Mapping::Split),
@@ -77,6 +80,7 @@ impl Step {
         Step::Copy,
         Step::Follow,
         Step::TrimJournal,
+        Step::InterruptTickets,
         Step::Diverge,
         Step::Switch,
         Step::Revert,
@@ -97,6 +101,7 @@ impl Step {
             Step::Copy => "copy",
             Step::Follow => "follow",
             Step::TrimJournal => "trim-journal",
+            Step::InterruptTickets => "interrupt-tickets",
             Step::Diverge => "diverge",
             Step::Switch => "switch",
             Step::Revert => "revert",
@@ -159,6 +164,7 @@ impl<'c> Operator<'c> {
             Step::Copy => self.copy().await?,
             Step::Follow => self.follow().await?,
             Step::TrimJournal => self.trim_journals().await?,
+            Step::InterruptTickets => self.interrupt_tickets().await?,
             Step::Diverge => self.diverge().await?,
             Step::Switch | Step::Revert => self.hand_over(step).await?,
             Step::Finalize => self.finalize().await?,
@@ -387,15 +393,35 @@ impl<'c> Operator<'c> {
         self.wait_until_following().await
     }
 
+    /// Deletes a copied ticket while the reverse migration is stopped, so that only a scan can notice it.
+    async fn interrupt_tickets(&mut self) -> Result<(), Finding> {
+        let (context, source, target) = (self.clusters.context, self.source(), self.target());
+        self.wait_until_following().await?;
+        let mut tickets = Tickets::new(self.clusters).await?;
+        tickets.change_spare(Operation::SetDetail(1)).await?;
+        let written = context.retry(|| source.handover()).await.index;
+        let is_current = |it: &MigrationStatus| {
+            it.application == TICKETS && it.tables.iter().all(|table| table.reached >= Some(written))
+        };
+        while !self.running().await?.iter().any(is_current) {
+            self.wait("the reverse migration of tickets is behind").await;
+        }
+        context.retry(|| stop(target, TICKETS)).await;
+        tickets.change_spare(Operation::Delete).await?;
+        let streams = context.retry(|| source.streams()).await.streams;
+        for stream in streams.iter().filter(|it| it.name == journal_of(TICKETS)) {
+            context.retry(|| source.trim_stream(&stream.name, stream.end)).await;
+        }
+        let resumed = context.retry(|| self.plan(TICKETS, true)).await;
+        self.excused.insert((1 - self.serving, resumed.change));
+        self.wait_until_following().await
+    }
+
     /// Replaces the migration of an application.
     async fn restart(&self, request: &MigrationPlan) -> u64 {
         let target = self.target();
         let attempt = || async {
-            for migration in target.list_migrations().await?.migrations {
-                if migration.application == request.application && !migration.stage.is_final() {
-                    target.abort(migration.id, None).await?;
-                }
-            }
+            stop(target, &request.application).await?;
             target.start_migration(request).await
         };
         self.clusters.context.retry(attempt).await.change
@@ -528,4 +554,13 @@ impl<'c> Operator<'c> {
         }
         self.wait_for_end().await
     }
+}
+
+async fn stop(target: &Admin, application: &str) -> Result<(), Error> {
+    for migration in target.list_migrations().await?.migrations {
+        if migration.application == application && !migration.stage.is_final() {
+            target.abort(migration.id, None).await?;
+        }
+    }
+    Ok(())
 }

@@ -81,6 +81,11 @@ impl<'c> Tickets<'c> {
         }
     }
 
+    /// Changes a ticket that the running client does not use.
+    pub async fn change_spare(&mut self, operation: Operation) -> Result<(), Finding> {
+        self.submit(vec![("spare".to_owned(), operation)]).await
+    }
+
     async fn submit(&mut self, operations: Vec<(String, Operation)>) -> Result<(), Finding> {
         let traps_in = None;
         let payload = json!(Batch { operations, traps_in });

@@ -40,7 +40,8 @@ pub(in crate::workloads) fn portable_package(version: u16) -> anyhow::Result<Pac
         let state = r#"(if .state == "closed" then .state else "open" end)"#;
         format!(".document | {{count, state: {state}, {}: 0}}", detail_field(to))
     });
-    package_with(version, false, &format!("document = '{up}', back = '{down}'"))
+    let programs = format!("key = '.key', back_key = '.key', document = '{up}', back = '{down}'");
+    package_with(version, false, &programs)
 }
 
 fn package_with(version: u16, is_fix: bool, programs: &str) -> anyhow::Result<Package> {
