@@ -5,13 +5,9 @@ use bytes::Bytes;
 
 use super::DirectedMove;
 use crate::command::context::CommandContext;
-use crate::tables::model::moves::links;
+use crate::tables::model::moves::{EXPIRY_CONFLICT, links};
 use crate::tables::model::remainders::rows::Source;
 use crate::{Misuse, RowViolation, TableId, TimeMs};
-
-/// This text is stored in replicated state.
-const CONFLICT: &str =
-    "its parts have different expiry times; if approved, it is not skipped, and gets the latest time";
 
 impl<'a> CommandContext<'a> {
     pub(super) fn expiry_of(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
@@ -89,7 +85,7 @@ impl<'a> CommandContext<'a> {
             delta.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(place),
                 duplicate_of: None,
-                reason: CONFLICT.to_owned(),
+                reason: EXPIRY_CONFLICT.to_owned(),
             });
         } else {
             delta.failed -= 1;

@@ -276,6 +276,9 @@ pub struct PendingMove {
     pub first: Option<RowViolation>,
 }
 
+/// The reason why a merged row blocks the switch. This text is stored in replicated state.
+pub(crate) const EXPIRY_CONFLICT: &str = "its parts have different expiry times";
+
 impl PendingMove {
     /// Returns whether any rows conflict or cannot be moved.
     pub(crate) fn has_violations(&self) -> bool {
@@ -315,11 +318,12 @@ impl fmt::Display for PendingMove {
         }
         formatter.write_str(": update or delete those rows")?;
         if self.failed > 0 {
-            write!(
-                formatter,
-                ", skip the rows that cannot be moved (seachange change approve {})",
-                self.change
-            )?;
+            let effect = if self.first.as_ref().is_some_and(|it| it.reason == EXPIRY_CONFLICT) {
+                "give such rows the latest of their times and skip any others that cannot be moved"
+            } else {
+                "skip the rows that cannot be moved"
+            };
+            write!(formatter, ", {effect} (seachange change approve {})", self.change)?;
         }
         formatter.write_str(", or abort the change")
     }
