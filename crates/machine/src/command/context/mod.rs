@@ -27,6 +27,7 @@ use crate::{
     Upgrade, Version, limits,
 };
 use expired::ExpiryClock;
+use remainders::RecentConversions;
 
 pub(crate) use expiry::expiry_time;
 pub(crate) use indexes::Indexing;
@@ -178,6 +179,7 @@ pub(crate) struct CommandContext<'a> {
     effects: Effects,
     /// Pending index, move and timer updates. Boxed because few commands have any.
     indexing: Option<Box<Indexing>>,
+    conversions: Option<Box<RecentConversions>>,
     writes_allowed: bool,
     /// Whether the current write is a copy, which replaces undeclared fields too.
     is_copying: bool,
@@ -209,6 +211,7 @@ impl<'a> CommandContext<'a> {
             converter,
             effects: Effects::default(),
             indexing: None,
+            conversions: None,
             writes_allowed: true,
             is_copying: false,
             due_expiry: None,

@@ -66,13 +66,17 @@ fn is_iterable_object(text: &[u8]) -> bool {
 /// Returns whether `text` is an object whose members have no quote or opening bracket within an unquoted name or value. That is
 /// true of every valid object. No member can then extend into the next one, so the text remains an object if some are removed.
 pub(crate) fn is_regular_object(text: &[u8]) -> bool {
-    let opens = |byte: &u8| matches!(byte, b'"' | b'{' | b'[');
-    let is_regular = |token: &[u8]| token.first().is_some_and(opens) || !token.iter().any(opens);
     let text = text.trim_ascii();
     let mut members = Items::of(text);
     text.starts_with(b"{")
         && (members.with_values()).all(|(member, value)| is_regular(member.name) && is_regular(value))
-        && members.left == b"}"
+        && members.ends_object()
+}
+
+/// Returns `false` for a bare token that contains the start of a string, an object or an array.
+pub(crate) fn is_regular(token: &[u8]) -> bool {
+    let opens = |byte: &u8| matches!(byte, b'"' | b'{' | b'[');
+    token.first().is_some_and(opens) || !token.iter().any(opens)
 }
 
 /// Returns the first value of `text`, without anything that follows it.
@@ -101,6 +105,11 @@ impl Item<'_> {
 }
 
 impl<'d> Items<'d> {
+    /// Returns whether only an object's closing brace remains.
+    pub(crate) fn ends_object(&self) -> bool {
+        self.left == b"}"
+    }
+
     /// Iterates over the object or array at the start of `value`.
     pub(crate) fn of(value: &'d [u8]) -> Items<'d> {
         Items {

@@ -42,7 +42,10 @@ impl<'a> CommandContext<'a> {
         let (one, Some(store)) = (directed.stored_move(), self.group_store(directed)) else {
             return Ok(None);
         };
-        if let Some(group) = self.group_of(store, one.from, key)? {
+        // The group of a target row with one fixed source row is replaced when that target row is captured.
+        if (one.is_linked || !directed.is_alone())
+            && let Some(group) = self.group_of(store, one.from, key)?
+        {
             self.remove_group(store, &group)?;
         }
         if !one.is_linked {
@@ -84,9 +87,7 @@ impl<'a> CommandContext<'a> {
         let (table, Some(store)) = (directed.stored_move().to, self.group_store(directed)) else {
             return Ok(());
         };
-        if let Some(group) = self.group_at(directed, &place)? {
-            self.remove_group(store, &group)?;
-        }
+        let known = self.group_at(directed, &place)?;
         let sources = self.sources_of(directed, &place)?;
         let actual = self.row(table, &place)?.map(|row| row.document);
         self.delete_displaced(store.id, &place)?;
@@ -95,6 +96,14 @@ impl<'a> CommandContext<'a> {
         }
         let expires_at = self.expiry_of(table, &place)?;
         let group = self.group_for(directed, place, sources, actual, expires_at)?;
+        match known {
+            Some(known) if known.expiry.is_some() || known.sources != group.sources || group.is_empty() => {
+                self.remove_group(store, &known)?;
+            }
+            Some(known) if known == group => return Ok(()),
+            // The new record overwrites it.
+            Some(_) | None => {}
+        }
         self.insert_group(store, &group)
     }
 

@@ -31,7 +31,9 @@ impl<'a> CommandContext<'a> {
         if !self.has_records(store)? {
             return Ok(None);
         }
-        match self.row(store.id, &Group::alias_key(table, key))? {
+        let is_merged = store.moves().is_none_or(|it| it.moves.len() > 1);
+        let alias = is_merged.then(|| self.row(store.id, &Group::alias_key(table, key)));
+        match alias.transpose()?.flatten() {
             Some(alias) => self.record(store, &alias.document),
             None => self.record(store, &Group::source_key(table, key)),
         }

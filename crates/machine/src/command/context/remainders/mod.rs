@@ -1,6 +1,7 @@
 //! Maintenance of remainders within a command. Every write to an application's row goes through
 //! [`CommandContext::write_row`]. The resulting writes have a separate size limit.
 
+mod conversions;
 mod copies;
 mod displaced;
 mod foreign;
@@ -17,6 +18,7 @@ use crate::tables::model::remainders::Store;
 use crate::tables::model::remainders::rows::{Record, TOTALS, Totals};
 use crate::{Feature, Misuse, Row, TableId};
 
+pub(super) use conversions::RecentConversions;
 pub(crate) use foreign::ForeignWrite;
 
 /// The size of the remainders and their rows above which a command fails. Changing it requires a new level.
@@ -145,6 +147,7 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         let mut totals: Totals = self.record(store, TOTALS)?.unwrap_or_default();
+        let earlier = totals;
         if let Some(before) = before {
             let replaced = decode::<T>(key, &before)?;
             totals.records = totals.records.saturating_sub(1);
@@ -159,12 +162,15 @@ impl<'a> CommandContext<'a> {
             totals.rewritten += u64::from(record.is_rewritten());
             totals.absent += u64::from(record.counts_as_absent());
         }
+        self.effects.writes.insert(store.id, key, after.map(Row::system));
+        if totals == earlier {
+            return Ok(());
+        }
         let totals = (totals.records > 0).then(|| Row::system(totals.to_bytes()));
         if totals.is_none() {
             self.indexing.get_or_insert_default().has_emptied_store = true;
         }
         self.effects.writes.insert(store.id, TOTALS, totals);
-        self.effects.writes.insert(store.id, key, after.map(Row::system));
         Ok(())
     }
 }

@@ -44,10 +44,15 @@ struct Write<'w> {
 
 impl<'a> CommandContext<'a> {
     fn slots(&self, at: RowId<'_>) -> Result<Vec<Slot<'a>>, Misuse> {
+        self.slots_except(at, None)
+    }
+
+    /// Omits the lookup for the shape `stored`, because a row has no remainder in the shape in which it is stored.
+    fn slots_except(&self, at: RowId<'_>, stored: Option<Shape>) -> Result<Vec<Slot<'a>>, Misuse> {
         let mut slots = Vec::new();
         for store in self.stores().iter().filter(|store| store.rows_of() == Some(at.id)) {
             if let Some(shape) = store.shape() {
-                let remainder = if self.has_records(store)? {
+                let remainder = if Some(shape) != stored && self.has_records(store)? {
                     self.record(store, &Remainder::key(at.key))?
                 } else {
                     None
@@ -73,7 +78,7 @@ impl<'a> CommandContext<'a> {
         if row.shape == shape {
             return Ok(row.document.clone());
         }
-        let slots = self.slots(at)?;
+        let slots = self.slots_except(at, Some(row.shape))?;
         Ok(self.restored(reader, at, row, shape, &slots)?.0)
     }
 
@@ -86,7 +91,14 @@ impl<'a> CommandContext<'a> {
         shape: Shape,
         slots: &[Slot<'_>],
     ) -> Result<(Bytes, Vec<Item>), Misuse> {
-        let converted = self.converted(reader, at, row, shape)?;
+        let converted = if slots.is_empty() || !self.writes_allowed || row.shape == shape {
+            self.converted(reader, at, row, shape)?
+        } else {
+            self.converted_once(reader, at, row, shape)?
+        };
+        if slots.iter().all(|slot| slot.remainder.is_none()) {
+            return Ok((converted, Vec::new()));
+        }
         let (mut document, mut displaced) = (Some(converted.clone()), Vec::new());
         let slots = slots.iter().filter(|_| row.shape != shape);
         for slot in slots.clone().filter(|slot| slot.shape != shape) {
@@ -150,6 +162,23 @@ impl<'a> CommandContext<'a> {
             return Ok(row.document.clone());
         }
         self.convert(reader, at.table, at.key, &row.document, row.shape, shape)
+    }
+
+    /// Converts a stored row, unless this command has just done so.
+    fn converted_once(
+        &mut self,
+        reader: &'a ApplicationVersion,
+        at: RowId<'_>,
+        row: &Row,
+        shape: Shape,
+    ) -> Result<Bytes, Misuse> {
+        let version = reader.manifest.version;
+        if let Some(known) = self.conversions.as_ref().and_then(|it| it.get(version, at, row, shape)) {
+            return Ok(known);
+        }
+        let converted = self.converted(reader, at, row, shape)?;
+        (self.conversions.get_or_insert_default()).insert(version, at, row, Row::new(shape, converted.clone()));
+        Ok(converted)
     }
 
     /// Returns the version that a revert would restore, if it reads the table in `shape`.

@@ -16,16 +16,19 @@ pub(crate) type Members<'d> = BTreeMap<Cow<'d, str>, &'d [u8]>;
 /// Returns an object's members. Returns `None` for any other value, and for an object with invalid or duplicate names.
 pub(crate) fn members(value: &[u8]) -> Option<Members<'_>> {
     let value = value.trim_ascii();
-    if !value.starts_with(b"{") || !json::is_regular_object(value) {
+    if !value.starts_with(b"{") {
         return None;
     }
-    let mut members = Members::new();
-    for (member, value) in Items::of(value).with_values() {
-        if members.insert(name(member.name)?, value).is_some() {
+    let (mut members, mut items) = (Members::new(), Items::of(value));
+    for (member, value) in items.with_values() {
+        if !json::is_regular(member.name)
+            || !json::is_regular(value)
+            || members.insert(name(member.name)?, value).is_some()
+        {
             return None;
         }
     }
-    Some(members)
+    items.ends_object().then_some(members)
 }
 
 /// Unescapes a member's quoted name.

@@ -46,6 +46,9 @@ impl Item {
 
 /// Returns the JSON pointer to a member of the object at `parent`.
 pub(crate) fn pointer_to(parent: &str, name: &str) -> String {
+    if !name.bytes().any(|byte| matches!(byte, b'~' | b'/')) {
+        return [parent, "/", name].concat();
+    }
     format!("{parent}/{}", name.replace('~', "~0").replace('/', "~1"))
 }
 
@@ -84,10 +87,14 @@ impl Split {
             return;
         }
         if depth < DEPTH_MAX
-            && let [Some(actual), Some(before), Some(after)] = values.map(|value| value.and_then(members))
+            && let Some(actual) = actual.and_then(members)
+            && let Some(old) = before.and_then(members)
+            && let Some(new) = (before == after)
+                .then_some(Cow::Borrowed(&old))
+                .or_else(|| members(after?).map(Cow::Owned))
         {
             let (kept, displaced, pointer_bytes) = (self.kept.len(), self.displaced.len(), self.pointer_bytes);
-            if self.compare_members(pointer, [&actual, &before, &after], depth) {
+            if self.compare_members(pointer, [&actual, &old, &new], depth) {
                 return;
             }
             self.kept.truncate(kept);
