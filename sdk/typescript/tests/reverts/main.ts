@@ -23,7 +23,7 @@ const USAGE = `usage: cargo xtask reverts [FLAGS]
   --scan-rows N       scan: rows that a command scans (default: 3000)
   --step-rows N,N     steps: table sizes (default: 1000,1000000)
   --step-rounds N     steps: rounds of a shape change (default: 5)
-  --move-rounds N     steps: rounds of a move, each of which copies the table (default: 1)
+  --move-rounds N     steps: rounds of a move, each of which copies the table (default: 3)
   --nodes N           nodes in each cluster (default: 1)
   --own-sdk           build the TypeScript modules with each binary's own SDK, not both with the baseline's`;
 
@@ -41,7 +41,7 @@ const { values: flags } = parseArgs({
     "scan-rows": text("3000"),
     "step-rows": text("1000,1000000"),
     "step-rounds": text("5"),
-    "move-rounds": text("1"),
+    "move-rounds": text("3"),
     nodes: text("1"),
     "own-sdk": { type: "boolean" },
     help: { type: "boolean", short: "h" },

@@ -5,7 +5,7 @@ import { Figures } from "./report.js";
 import type { Scenario } from "./scenarios.js";
 import { encode, inRound, type Setup, type Subject, withSubjects, writes } from "./subject.js";
 
-/** The number of writes after a step whose delays also count as its pause. */
+/** The number of writes after a step that count towards its longest gap. */
 const WRITES_AFTER = 20;
 /** A writer throttles a backfill, so it starts only when this many rows are left. */
 const ROWS_LEFT = 5000;
@@ -46,13 +46,16 @@ class Writer {
     while (this.writesAfter < WRITES_AFTER) last = await this.write(last);
   }
 
-  /** Stops, and returns the longest gap from the last write before the entry `index` to the writes after it. */
-  async pauseAt(index: number): Promise<number> {
+  /** Stops, and records the gap that spans the entry `index`, and the longest gap around that entry. */
+  async pauseAt(index: number, step: string, figures: Figures): Promise<void> {
     this.stepIndex = index;
     await this.running;
     const next = this.responses.findIndex((response) => response.index > index);
     assert(next > 0, "the writer started after the step");
-    return Math.max(...this.responses.slice(next - 1, next + WRITES_AFTER).map(({ gapMs }) => gapMs));
+    const gaps = this.responses.slice(next - 1, next + WRITES_AFTER).map(({ gapMs }) => gapMs);
+    // The previous write can be applied in one batch with the step.
+    figures.add(this.subject, `${step}, pause ms`, Math.max(...gaps.slice(0, 2)));
+    figures.add(this.subject, `${step}, longest gap ms`, Math.max(...gaps));
   }
 }
 
@@ -64,7 +67,7 @@ async function switchAndRevert(subject: Subject, scenario: Scenario, rows: numbe
   const change = await subject.upgrade(directory, (moves) => {
     if (moves.every(({ looked }) => looked >= rows - ROWS_LEFT)) atSwitch.start();
   });
-  figures.add(subject, `switch, ${rows} rows, pause ms`, await atSwitch.pauseAt(change.switch_index));
+  await atSwitch.pauseAt(change.switch_index, `switch, ${rows} rows`, figures);
 
   const written = 2 * Math.floor(Math.min(rows, REMAINDERS) / 2);
   await subject.measure(writes(workload, 0, written));
@@ -77,7 +80,7 @@ async function switchAndRevert(subject: Subject, scenario: Scenario, rows: numbe
   const reverted = await subject.json<{ index?: number }>(`/v1/changes/${change.id}/revert`, {});
   const requestMs = performance.now() - start;
   const index = reverted.index ?? assert.fail(JSON.stringify(reverted));
-  figures.add(subject, `revert, ${rows} rows, pause ms`, await atRevert.pauseAt(index));
+  await atRevert.pauseAt(index, `revert, ${rows} rows`, figures);
   figures.add(subject, `revert, ${rows} rows, request ms`, requestMs);
 }
 
