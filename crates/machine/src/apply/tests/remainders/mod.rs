@@ -10,6 +10,7 @@ mod moves;
 mod parts;
 mod property;
 mod relinking;
+mod rescans;
 mod schemas;
 mod shapes;
 mod transfer;
