@@ -5,12 +5,12 @@ use axum::extract::Request;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use client::wire::{
-    Code, PlanCheck, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary,
-    RemainderValue, RemaindersPurged, Verdict,
+    Code, DiscardReport, DroppedValues, PlanCheck, PurgeRemaindersRequest, RemainderList, RemainderPage,
+    RemainderParameters, RemainderSummary, RemainderValue, RemaindersPurged, Verdict,
 };
 use machine::limits::NAME_BYTES_MAX;
 use machine::remainders::{self, Contents, Page, PurgeRemainders, Purpose, Store, Summary, Value};
-use machine::{Action, Body, Caller, Consistency, Index, Read, ReadValue, Right, TableId};
+use machine::{Action, Body, Caller, Catalog, Consistency, Index, Read, ReadValue, Right, Stage, TableId};
 
 use crate::codes::{self, ApiError};
 use crate::http::cursor;
@@ -37,17 +37,47 @@ impl Parameters for RemainderParameters {
 /// Summarize an application's remainders
 ///
 /// Remainders are the values that the cluster retains because a conversion or a move would lose them. The response
-/// contains no keys or values.
+/// contains no keys or values. It names discarded fields only to a caller that may read their table.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/remainders", tag = "applications", operation_id = "summarize_remainders",
     responses((status = 200, description = "The counts and sizes.", body = RemainderList), SummaryProblems),
 )]
-pub(crate) async fn summary(api: Api, UrlPath(application): UrlPath<String>) -> Result<Json<RemainderList>, ApiError> {
+pub(crate) async fn summary(
+    api: Api,
+    UrlPath(application): UrlPath<String>,
+    headers: HeaderMap,
+) -> Result<Json<RemainderList>, ApiError> {
     let (index, page) = read(&api, &application, remainders::Request::Summary).await?;
     let mut list = RemainderList::default();
     list.index = index.0;
     list.remainders = page.stores.into_iter().map(show_summary).collect();
+    list.discarded = discard_report(
+        &api.cluster.catalog(),
+        &application,
+        principal_of(&headers).caller.as_ref(),
+    );
     Ok(Json(list))
+}
+
+fn discard_report(catalog: &Catalog, application: &str, caller: Option<&Caller>) -> Option<DiscardReport> {
+    let discards = catalog.discards.get(application)?;
+    catalog
+        .changes
+        .get(&discards.change)
+        .filter(|it| it.stage == Stage::Finalized)?;
+    let mut report = DiscardReport::default();
+    report.change = discards.change.0;
+    for (table, counts) in &discards.tables {
+        let mut shown = DroppedValues::default();
+        (shown.table, shown.examined, shown.dropped) = (table.clone(), counts.examined, counts.values);
+        (shown.is_complete, shown.is_estimate) = (counts.is_complete, counts.is_estimate);
+        shown.is_redacted = !catalog.allows(caller, &Action::within(Right::Read, application, table));
+        if !shown.is_redacted {
+            shown.fields = counts.fields.clone();
+        }
+        report.tables.push(shown);
+    }
+    Some(report)
 }
 
 /// List the values in a table's remainders

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::breaks::{broken_events, dropped_commands, tables_dropped};
 use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
+use crate::tables::model::schema::declares_more;
 use crate::tables::moves;
 use crate::tables::remainders::Purpose;
 use crate::{
@@ -202,22 +203,43 @@ fn warn(
         checks.push(warning("streams", what));
     }
     if plan.finalize {
-        let tables = converted_tables(before, after, &moves::performed(catalog, plan, safeguards));
-        let mut what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
-        if !tables.is_empty() {
-            what = format!(
-                "{what}. Any values that version {new} drops from table {} are discarded. To count them by field first, \
-                 upgrade without --finalize, and run `seachange change finalize ID --dry-run`",
-                Vec::from_iter(tables).join(", ")
-            );
-        }
-        checks.push(warning("way_back", what));
+        checks.push(warning(
+            "way_back",
+            describe_finalization(catalog, before, plan, safeguards),
+        ));
     } else if !safeguards.revert_on_trap && !safeguards.replace {
         let what = format!(
             "if only version {new} traps on a command, the command fails and the change is not reverted automatically"
         );
         checks.push(warning("way_back", what));
     }
+}
+
+/// Describes the effects of finalizing a change at its switch.
+fn describe_finalization(
+    catalog: &Catalog,
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> String {
+    let mut tables = converted_tables(before, &plan.manifest, &moves::performed(catalog, plan, safeguards));
+    for (table, new) in safeguards.contract.iter().flat_map(|contract| &contract.row_schemas) {
+        let old = catalog.row_schema(&before.application, before.version, table);
+        if old.is_some_and(|old| declares_more(old.parsed(), new.parsed())) {
+            tables.insert(table);
+        }
+    }
+    let what = "the change is finalized at the switch, so it cannot be reverted";
+    if tables.is_empty() {
+        return what.to_owned();
+    }
+    let (new, tables) = (plan.manifest.version, Vec::from_iter(tables).join(", "));
+    let report = if catalog.has(Feature::Remainders) && !safeguards.skip_scan {
+        "and are reported afterwards"
+    } else {
+        "and may not be counted"
+    };
+    format!("{what}. Any values that version {new} drops from table {tables} are discarded, {report}")
 }
 
 /// Returns the tables of `before` that an upgrade reshapes or moves.

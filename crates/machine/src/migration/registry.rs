@@ -236,6 +236,7 @@ fields!(Catalog {
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],
+    discards: [Changes],
 });
 
 fields!(ClusterCatalog {

@@ -111,6 +111,7 @@ const PARTS: &[Part] = &[
     field!(row_checks),
     field!(scan_ends),
     field!(background_checks),
+    field!(discards),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

@@ -104,6 +104,8 @@ pub struct Catalog {
     /// The last key of each running background scan. A move is identified by its table of links and its number. An index,
     /// a check or a conversion is identified by the table that it writes, and zero.
     pub scan_ends: Section<BTreeMap<(TableId, u64), bytes::Bytes>>,
+    /// The values that upgrades with `finalize` discard, by application.
+    pub discards: Section<BTreeMap<String, crate::remainders::Discards>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.

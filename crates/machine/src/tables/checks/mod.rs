@@ -228,6 +228,9 @@ impl Machine {
         let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
         self.commit_indexing(&fill.application, indexing, effects, world)?;
+        if checks.from != checks.to && !check.done {
+            self.count_discards(&fill.application, check.rows_of, &found, world)?;
+        }
         if let Some(check) = self.catalog_mut().row_check_mut(fill.index) {
             check.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {

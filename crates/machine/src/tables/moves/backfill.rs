@@ -135,6 +135,9 @@ impl Machine {
         found.more |= visited < found.rows.len();
         found.rows.truncate(visited);
         self.commit_indexing(name, indexing, effects, world)?;
+        if !directed.back && directed.is_first_of_source() {
+            self.count_discards(name, one.from, &found, world)?;
+        }
         if let Some((last, _)) = groups.rows.last().filter(|_| !found.more) {
             stores::advance(self.catalog_mut(), name, one.to, last);
         }

@@ -131,7 +131,7 @@ fn dropped(
     let mut page = page_of(&batch);
     for (key, row) in batch.rows {
         let items = match (&reshaped, &narrowed) {
-            (Some(reshaped), _) => context.values_only_in(RowId::new(table, id, &key), &row, reshaped.from),
+            (Some(reshaped), _) => context.dropped_values(RowId::new(table, id, &key), &row, reshaped.from),
             (None, Some((old, new))) => context.dropped_fields(RowId::new(table, id, &key), &row, old, new),
             (None, None) => context.values_only_in_source(id, &key),
         };

@@ -4,6 +4,7 @@
 //! progress, and lists their contents.
 
 mod copies;
+mod discards;
 pub(crate) mod fields;
 pub(crate) mod foreign;
 mod group_transfer;
@@ -12,6 +13,7 @@ mod removal;
 pub(crate) mod stores;
 pub(crate) mod transfer;
 
+pub use super::model::remainders::discards::{Discarded, Discards};
 pub use super::model::remainders::listing::{Page, Purpose, Request, Summary, Value};
 pub use super::model::remainders::rows::Totals;
 pub use super::model::remainders::{Contents, PurgeRemainders, Store};

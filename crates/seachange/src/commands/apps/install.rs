@@ -8,6 +8,7 @@ use client::wire::{ChangeRecord, Stage};
 use environment::Environment;
 
 use super::already_deployed::{self, AlreadyDeployed};
+use super::change::report_discards;
 use super::change_progress::Watch;
 use super::package::{Package, PackagedCode, PlanOptions};
 use super::rehearsal::RehearsalFlags;
@@ -276,6 +277,7 @@ async fn conclude(
     flags: &ClusterFlags,
     environment: &Environment,
 ) -> anyhow::Result<()> {
+    report_discards(admin, change, flags.json, environment).await?;
     if flags.json {
         return Ok(());
     }

@@ -15,15 +15,24 @@ document = '.document | if . then del(.properties.old) else null end'
 back = '.document | if . then del(.properties.new) else null end'
 "#;
 
-/// Upgrades `resources` with two rows, and writes `new` to both. Returns the change's id.
-fn upgrade_and_write(line: &CommandLine) -> String {
+/// Upgrades `resources` with two rows, and returns the output.
+fn upgrade(line: &CommandLine, flags: &[&str]) -> String {
     line.install("resources-1");
     let rows = ["db", "web"].map(|id| json!({"id": id, "kind": "server", "properties": {"old": "1", "size": "2"}}));
     line.ok(&["send", "resources", "import", &json!(rows).to_string()]);
     let next = package("resources-1", "resources.wasm", |manifest| {
         manifest.replace("version = 1\n", "version = 2\n") + LOSSY_MOVE
     });
-    line.ok(&["app", "upgrade", "resources", &next.path().display().to_string()]);
+    line.ok(&[
+        &["app", "upgrade", "resources", &next.path().display().to_string()],
+        flags,
+    ]
+    .concat())
+}
+
+/// Upgrades `resources`, and writes `new` to both rows. Returns the change's id.
+fn upgrade_and_write(line: &CommandLine) -> String {
+    upgrade(line, &[]);
     for id in ["db", "web"] {
         let set = json!({"id": id, "name": "new", "value": "classified"});
         line.ok(&["send", "resources", "set", &set.to_string()]);
@@ -45,6 +54,28 @@ async fn finalize_reports_dropped_fields() {
         &line.fails(1, &["change", "revert", &change, "--dry-run"]),
         &["finalized"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn final_upgrade_reports_dropped_fields() {
+    let (cluster, _environment) = cluster(1).await;
+    let line = CommandLine::of(&cluster);
+    assert_mentions(&upgrade(&line, &["--finalize"]), &["/properties/old: 2"]);
+    let changes = line.ok(&["change", "list", "--json"]);
+    let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
+    for command in ["show", "watch"] {
+        assert_mentions(
+            &line.ok(&["change", command, &change["id"].to_string()]),
+            &["/properties/old: 2"],
+        );
+    }
+    let mut node = Secured::secure(cluster).await;
+    node.add("deployer", &["change resources"]).await;
+    let response = node
+        .send("deployer", request("GET", "/v1/apps/resources/remainders", ""))
+        .await;
+    let table = &response.json::<Value>().unwrap()["discarded"]["tables"][0];
+    assert_eq!((&table["dropped"], &table["fields"]), (&json!(2), &json!({})));
 }
 
 #[tokio::test(flavor = "multi_thread")]

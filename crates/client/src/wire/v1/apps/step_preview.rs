@@ -91,6 +91,9 @@ pub struct DroppedValues {
     pub unreadable_keys: Vec<String>,
     /// Whether `fields` and `unreadable_keys` are empty because the caller may not read the table.
     pub is_redacted: bool,
+    /// Whether the counts include renamed and converted values, because the new version cannot convert rows back.
+    #[serde(default)]
+    pub is_estimate: bool,
 }
 
 impl DroppedValues {

@@ -8,8 +8,8 @@ mod timer;
 
 pub use conversion::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
 pub use remainder::{
-    PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary, RemainderValue,
-    RemaindersPurged,
+    DiscardReport, PurgeRemaindersRequest, RemainderList, RemainderPage, RemainderParameters, RemainderSummary,
+    RemainderValue, RemaindersPurged,
 };
 pub use row::{
     Consistency, ConsistencyParameter, IndexRowsParameters, InvalidConsistency, RangeDigest, RangeParameters, Row,

@@ -2,6 +2,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::wire::DroppedValues;
 use crate::wire::v1::content;
 
 /// The response to `GET /v1/apps/{app}/remainders`.
@@ -13,6 +14,21 @@ pub struct RemainderList {
     pub index: u64,
     /// The summaries, none of which has a count of zero.
     pub remainders: Vec<RemainderSummary>,
+    /// The report of the latest upgrade that was finalized at its switch, if it has examined rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discarded: Option<DiscardReport>,
+}
+
+/// The values that an upgrade with `finalize` has discarded from the first 10,000 rows of each table. Writes during the
+/// upgrade may be missing from the counts.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct DiscardReport {
+    /// The upgrade's change.
+    pub change: u64,
+    /// The examined tables.
+    pub tables: Vec<DroppedValues>,
 }
 
 /// The amount of one table's values that the cluster retains because a conversion or a move would lose them.

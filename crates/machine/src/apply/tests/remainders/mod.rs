@@ -4,6 +4,7 @@ mod checks;
 mod cluster_revert;
 mod clusters;
 mod cutover;
+mod discards;
 mod layouts;
 mod moved_schemas;
 mod moves;

@@ -8,6 +8,7 @@ mod groups;
 mod partial;
 mod restore;
 mod reverse;
+mod round_trip;
 mod schemas;
 mod updates;
 
@@ -88,7 +89,7 @@ impl<'a> DirectedMove<'a> {
         DirectedMove::all(self.moving, self.back).filter(move |other| other.sides().1.id == self.sides().1.id)
     }
 
-    fn is_first_of_source(self) -> bool {
+    pub(crate) fn is_first_of_source(self) -> bool {
         self.sharing_source().all(|other| other.number >= self.number)
     }
 

@@ -3,6 +3,7 @@
 
 mod conversions;
 mod copies;
+mod discards;
 mod displaced;
 mod foreign;
 mod schemas;
@@ -19,6 +20,7 @@ use crate::tables::model::remainders::rows::{Record, TOTALS, Totals};
 use crate::{Feature, Misuse, Row, TableId};
 
 pub(super) use conversions::RecentConversions;
+pub(super) use discards::RoundTrip;
 pub(crate) use foreign::ForeignWrite;
 
 /// The size of the remainders and their rows above which a command fails. Changing it requires a new level.

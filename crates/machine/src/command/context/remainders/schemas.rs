@@ -28,7 +28,7 @@ fn undeclared(schema: &RowSchema, document: &[u8]) -> Vec<Item> {
 }
 
 /// Retains the items that equal, contain or are part of any of `others`.
-fn retain_overlapping(items: &mut Vec<Item>, others: &[Item]) {
+pub(super) fn retain_overlapping(items: &mut Vec<Item>, others: &[Item]) {
     let others: BTreeSet<String> = others.iter().map(|it| format!("{}/", it.pointer)).collect();
     items.retain(|item| {
         let path = format!("{}/", item.pointer);

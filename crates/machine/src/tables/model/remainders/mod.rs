@@ -4,6 +4,7 @@
 //! of one table in one layout. Discarding all of them therefore takes one catalog update.
 
 pub(crate) mod anchors;
+pub(crate) mod discards;
 pub(super) mod equality;
 pub(crate) mod listing;
 pub(crate) mod patch;

@@ -11,6 +11,7 @@ use client::wire::{
 };
 use environment::Environment;
 
+pub(super) use self::preview::report_discards;
 use super::change_progress::{OutputMode, Watch};
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
@@ -229,7 +230,7 @@ async fn show(arguments: ShowArguments, environment: Environment) -> anyhow::Res
         let warnings = splits::warnings(&admin, &change).await?;
         warnings.iter().for_each(output::progress);
     }
-    Ok(())
+    report_discards(&admin, &change, false, &environment).await
 }
 
 /// Looks up a change by id among all kinds, for changes that do not belong to an application.
@@ -354,10 +355,10 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
     if let Some(change) = change.filter(|change| change.kind != "application") {
         return show_other(&admin, &change, arguments.cluster.json).await;
     }
-    Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
+    let change = Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
         .until(&admin, arguments.change, |change| change.stage.is_final())
         .await?;
-    Ok(())
+    report_discards(&admin, &change, arguments.cluster.json, &environment).await
 }
 
 /// Reverts a change. Warns on standard error if the revert may have restored incomplete documents that the cluster

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::Admin;
-use client::wire::{Code, DroppedValues, FinalizePreviewRequest};
+use client::wire::{ChangeRecord, Code, DroppedValues, FinalizePreviewRequest, Stage};
 use environment::{Environment, timeout};
 use serde::Serialize;
 
@@ -77,6 +77,10 @@ fn describe(table: &DroppedValues, label: &str) -> Vec<String> {
     } else if others > 0 {
         lines.push(format!("  other fields: {}", grouped(others)));
     }
+    if table.is_estimate {
+        lines
+            .push("  this includes renamed and converted values, because the rows cannot be converted back".to_owned());
+    }
     if table.unreadable > 0 {
         lines.push(format!(
             "  rows that the new version cannot read: {}",
@@ -85,6 +89,38 @@ fn describe(table: &DroppedValues, label: &str) -> Vec<String> {
         lines.extend(table.unreadable_keys.iter().map(|key| format!("    {key}")));
     }
     lines
+}
+
+/// Prints the values that a change has discarded, if it was finalized at its switch. The upgrade has succeeded, so a node
+/// that cannot supply the report is not an error.
+pub(in crate::commands::apps) async fn report_discards(
+    admin: &Admin,
+    change: &ChangeRecord,
+    is_json: bool,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    if !change.finalize || change.from.is_none() || change.stage != Stage::Finalized {
+        return Ok(());
+    }
+    let list = timeout(environment, REPORT_TIME_MAX, admin.remainders(&change.application)).await;
+    let Some(report) = list
+        .ok()
+        .and_then(|list| list.ok()?.discarded)
+        .filter(|it| it.change == change.id)
+    else {
+        return Ok(());
+    };
+    let mut lines: Vec<String> = report
+        .tables
+        .iter()
+        .flat_map(|table| describe(table, "discarded values"))
+        .collect();
+    lines.push("writes during the upgrade may be missing from these counts".to_owned());
+    if is_json {
+        lines.iter().for_each(|line| output::progress(output::one_line(line)));
+        return Ok(());
+    }
+    output::line(output::joined(&lines))
 }
 
 /// Finalizes a change, and reports the discarded values as far as they could be counted beforehand.
@@ -107,7 +143,7 @@ pub(super) async fn finalize(arguments: StepArguments, environment: Environment)
     let result = admin.finalize(change, reason).await?;
     let mut lines = vec![format!("change {change} is finalized, at index {}", result.index)];
     let mut json = JsonObject::of(&result)?;
-    report.tables.retain(has_losses);
+    report.tables.retain(|table| has_losses(table) || !table.is_complete);
     if !report.tables.is_empty() {
         json = json.with("discarded", &report.tables)?;
         lines.extend(
