@@ -39,6 +39,9 @@ pub(crate) async fn plan_migration(
     }
     let source = Source::fetch(api, &requested.from, &requested.application).await?;
     source.check_request(&api.cluster.catalog(), &requested)?;
+    if api.cluster.catalog().cluster.service.successor().is_none() {
+        return plan_copy(api, context, request, requested, source).await;
+    }
     let catalog = api.fresh_catalog().await?.1;
     match resumption::find(&catalog, &source, &requested).await? {
         Some(Reverse::Running(change)) => {
