@@ -14,7 +14,7 @@ pub(super) enum Reverse {
     Stopped(Box<Replicate>),
 }
 
-/// Returns the reverse migration that a request without rules of its own refers to, if it can continue.
+/// Returns the reverse migration to continue, if the request specifies no tables, programs or mapping.
 pub(super) async fn find(
     catalog: &Catalog,
     source: &Source,
