@@ -452,13 +452,11 @@ async fn running_follower_is_copied_and_replayed() {
         .collect();
     assert_eq!(request.len(), 1, "{all:#?}");
     assert_eq!(request[0]["equal"], true);
-    let digest = &request[0]["production"];
+    // The follower reports the digest of its applied index, and its log can already contain later entries.
+    assert!(request[0]["index"].as_u64() >= Some(index), "{all:#?}");
     let (copied, end) = (of(&all, "copied")[0], of(&all, "end")[0]);
     assert_eq!((&copied["from"], &copied["start"]), (&json!(address), &json!(0)));
-    assert_eq!(
-        (&end["digest"], &end["digests_unequal"], &end["commands"]),
-        (digest, &json!(0), &json!(5))
-    );
+    assert_eq!((&end["digests_unequal"], &end["commands"]), (&json!(0), &json!(5)));
     assert_eq!(entry_count(&scratch), 0, "the copy was removed");
 
     // A retained copy can be replayed without the node, but cannot be used to serve.
