@@ -8,7 +8,8 @@ use machine::log::codec::{Codec, Error, Reader};
 use machine::{GroupId, Index, NodeId, Term};
 use openraft::EntryPayload;
 use openraft::impls::{BasicNode, leader_id_std};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::AppendError;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use store::log::Record;
 
 use super::types::{Entry, LogId, Membership, Payload, Types, Vote, from_log_id, to_log_id};
@@ -160,16 +161,38 @@ pub fn decode_append(frame: &Bytes) -> Result<AppendEntriesRequest<Types>, Error
     })
 }
 
-pub fn encode_append_response(response: &AppendEntriesResponse<Types>) -> Vec<u8> {
+/// A follower's response to an append request, in its wire form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AppendResponse {
+    /// The log matches through the request's last entry.
+    Success,
+    /// The log matches through this entry.
+    PartialSuccess(Option<LogId>),
+    /// The log lacks the entry that precedes the request's entries.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendError<Types>> for AppendResponse {
+    fn from(error: AppendError<Types>) -> AppendResponse {
+        match error {
+            // Released nodes reject trailing bytes, so the hint is not sent.
+            AppendError::Conflict { .. } => AppendResponse::Conflict,
+            AppendError::HigherVote(vote) => AppendResponse::HigherVote(vote),
+        }
+    }
+}
+
+pub fn encode_append_response(response: &AppendResponse) -> Vec<u8> {
     let mut out = Vec::new();
     match response {
-        AppendEntriesResponse::Success => out.push(1),
-        AppendEntriesResponse::PartialSuccess(id) => {
+        AppendResponse::Success => out.push(1),
+        AppendResponse::PartialSuccess(id) => {
             out.push(2);
             put_log_id(id.as_ref(), &mut out);
         }
-        AppendEntriesResponse::Conflict => out.push(3),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendResponse::Conflict => out.push(3),
+        AppendResponse::HigherVote(vote) => {
             out.push(4);
             put_vote(vote, &mut out);
         }
@@ -177,13 +200,13 @@ pub fn encode_append_response(response: &AppendEntriesResponse<Types>) -> Vec<u8
     out
 }
 
-pub fn decode_append_response(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>, Error> {
+pub fn decode_append_response(bytes: &[u8]) -> Result<AppendResponse, Error> {
     let mut reader = Reader::new(bytes);
     let response = match reader.byte()? {
-        1 => AppendEntriesResponse::Success,
-        2 => AppendEntriesResponse::PartialSuccess(take_log_id(&mut reader)?),
-        3 => AppendEntriesResponse::Conflict,
-        4 => AppendEntriesResponse::HigherVote(take_vote(&mut reader)?),
+        1 => AppendResponse::Success,
+        2 => AppendResponse::PartialSuccess(take_log_id(&mut reader)?),
+        3 => AppendResponse::Conflict,
+        4 => AppendResponse::HigherVote(take_vote(&mut reader)?),
         number => return Err(reader.unknown("append response", u64::from(number))),
     };
     reader.end()?;
@@ -194,14 +217,20 @@ pub fn encode_vote(request: &VoteRequest<Types>) -> Vec<u8> {
     let mut out = Vec::new();
     put_vote(&request.vote, &mut out);
     put_log_id(request.last_log_id.as_ref(), &mut out);
-    request.leadership_transfer.encode(&mut out);
+    request.leadership_transfer_from.is_some().encode(&mut out);
     out
 }
 
-pub fn decode_vote(bytes: &[u8]) -> Result<VoteRequest<Types>, Error> {
+/// Decodes a vote request at a node whose vote is `own`.
+///
+/// The request only has a flag for a leadership transfer, whereas openraft needs the vote of the leader that authorized it. The
+/// target of a transfer campaigns in the next term, and a term has one leader, so the term identifies that vote.
+pub fn decode_vote(bytes: &[u8], own: Vote) -> Result<VoteRequest<Types>, Error> {
     let mut reader = Reader::new(bytes);
-    let mut request = VoteRequest::new(take_vote(&mut reader)?, take_log_id(&mut reader)?);
-    request.leadership_transfer = Codec::decode(&mut reader)?;
+    let mut request = VoteRequest::<Types>::new(take_vote(&mut reader)?, take_log_id(&mut reader)?);
+    let is_transfer: bool = Codec::decode(&mut reader)?;
+    let follows_own = own.committed && own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    request.leadership_transfer_from = (is_transfer && follows_own).then_some(own);
     reader.end()?;
     Ok(request)
 }
@@ -267,7 +296,29 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
 pub fn decode_as_each(bytes: &Bytes) {
     let _ = decode_append(bytes);
     let _ = decode_append_response(bytes);
-    let _ = decode_vote(bytes);
+    let _ = decode_vote(bytes, Vote::new_committed(1, 1));
     let _ = decode_vote_response(bytes);
     let _ = decode_transfer(bytes);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfer_overrides_only_its_leaders_lease() {
+        let leader = Vote::new_committed(5, 1);
+        let mut request = VoteRequest::new(Vote::new(6, 2), None);
+        let authority = |request: &_, own| {
+            decode_vote(&encode_vote(request), own)
+                .unwrap()
+                .leadership_transfer_from
+        };
+        assert_eq!(authority(&request, leader), None);
+        request.leadership_transfer_from = Some(leader);
+        assert_eq!(encode_vote(&request), [6, 2, 0, 0, 0, 1]);
+        assert_eq!(authority(&request, leader), Some(leader));
+        assert_eq!(authority(&request, Vote::new_committed(4, 3)), None);
+        assert_eq!(authority(&request, Vote::new_committed(6, 3)), None);
+    }
 }

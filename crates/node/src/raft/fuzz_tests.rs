@@ -11,7 +11,7 @@ use crate::allocations::peak_bytes;
 use crate::mutations::{cases, hostile};
 use machine::{GroupId, Index, Term};
 use openraft::impls::BasicNode;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 /// Returns the maximum memory that a decoder may use. An openraft entry takes a few hundred bytes, and at most 1,024
 /// are preallocated.
@@ -53,11 +53,11 @@ fn append() -> Vec<u8> {
 
 fn responses() -> Vec<Vec<u8>> {
     let id = to_log_id(Index(299), Term(2));
-    let responses: [AppendEntriesResponse<Types>; 4] = [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(id),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(vote()),
+    let responses: [AppendResponse; 4] = [
+        AppendResponse::Success,
+        AppendResponse::PartialSuccess(id),
+        AppendResponse::Conflict,
+        AppendResponse::HigherVote(vote()),
     ];
     responses.iter().map(encode_append_response).collect()
 }
@@ -104,9 +104,9 @@ proptest! {
 
     #[test]
     fn fuzz_vote_and_transfer_decoders(bytes in hostile(votes())) {
-        if let Ok(request) = decode_vote(&bytes) {
+        if let Ok(request) = decode_vote(&bytes, vote()) {
             let again = encode_vote(&request);
-            prop_assert_eq!(encode_vote(&decode_vote(&again).expect("read")), again);
+            prop_assert_eq!(encode_vote(&decode_vote(&again, vote()).expect("read")), again);
         }
         if let Ok(response) = decode_vote_response(&bytes) {
             let again = encode_vote_response(&response);

@@ -20,7 +20,7 @@ use super::network::NetworkFactory;
 use super::pacing::LogPositions;
 use super::queue::Queue;
 use super::state_machine::StateMachine;
-use super::types::{Applied, LogId, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
+use super::types::{Applied, LogId, Payload, StoredMembership, Types, Vote, from_index, to_index, to_log_id};
 use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN};
 use crate::metrics::Metrics;
 use crate::peer::Peers;
@@ -149,9 +149,7 @@ impl Group {
             election_timeout_min: ELECTION_MS_MIN,
             election_timeout_max: ELECTION_MS_MAX,
             enable_pre_vote: Some(true),
-            // A leader sends entries before it has synced them. If it crashed and resumed as leader in the same term,
-            // it could write different entries at indexes that followers already have. Raft would treat the old and new
-            // entries as identical, because term and index match.
+            // A former leader would campaign at startup even if `campaigns` forbids it, and without a pre-vote.
             enable_leader_restore: Some(false),
             // A rebuilt node returns with fewer entries than it had acknowledged, and receives them again. It neither
             // votes nor campaigns until it has them (docs/adr/0008).
@@ -163,7 +161,7 @@ impl Group {
             purge_batch_size: LOG_PURGE_ENTRIES_MIN,
             enable_elect: parts.campaigns,
             quorum_loss_probe_interval: Some(2 * ELECTION_MS_MAX + HEARTBEAT_MS),
-            backoff: "50ms".to_owned(),
+            backoff: Some("50ms".to_owned()),
             ..openraft::Config::default()
         };
         let config = Arc::new(config.validate().map_err(start_error)?);
@@ -192,6 +190,10 @@ impl Group {
 
     pub(super) fn handle(&self) -> &Handle {
         &self.raft
+    }
+
+    pub(super) fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     pub(super) fn metrics(&self) -> &Metrics {

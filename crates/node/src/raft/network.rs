@@ -17,7 +17,7 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::impls::BasicNode;
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
@@ -125,8 +125,7 @@ impl Network {
     where
         S: futures::Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        // Wait for the first request before connecting, because openraft applies its backoff when it produces a
-        // request. Connecting first would retry an unavailable peer in a busy loop.
+        // A session can end without a request, and then needs no connection.
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
@@ -173,10 +172,8 @@ impl Network {
         };
         let option = RPCOption::new(PEER_CALL_TIMEOUT / CALL_TIMEOUT_FACTOR);
         match self.append_entries(request, option).await? {
-            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-            AppendEntriesResponse::Success
-            | AppendEntriesResponse::PartialSuccess(_)
-            | AppendEntriesResponse::Conflict => Ok(vote),
+            Err(AppendError::HigherVote(higher)) => Ok(higher),
+            Ok(_) | Err(AppendError::Conflict { .. }) => Ok(vote),
         }
     }
 }
@@ -225,11 +222,8 @@ fn decode_error(error: &CodecError) -> RPCError<Types> {
 impl RaftNetworkV2<Types> for Network {
     type SnapshotData = Arc<Header>;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Types>, option: RPCOption) -> Appended {
+        let request = InFlight::new(&rpc, self.now());
         let heartbeat = rpc.entries.is_empty().then(|| self.now());
         let body = codec::encode_append(rpc);
         let response = self
@@ -238,7 +232,7 @@ impl RaftNetworkV2<Types> for Network {
         if let Some(sent_at) = heartbeat {
             self.metrics.heartbeat.time(self.now() - sent_at);
         }
-        codec::decode_append_response(&response).map_err(|error| decode_error(&error))
+        request.outcome(codec::decode_append_response(&response).map_err(|error| decode_error(&error))?)
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> BoxFuture<'s, Rpc<BoxStream<'s, Appended>>>
@@ -361,7 +355,7 @@ mod tests {
                     Offer::from_bytes(&body).expect("an offer").index.to_bytes(),
                 ),
                 Kind::Append => {
-                    let response = AppendEntriesResponse::HigherVote(vote);
+                    let response = codec::AppendResponse::HigherVote(vote);
                     (Kind::Response, codec::encode_append_response(&response))
                 }
                 other => panic!("unexpected request: {other:?}"),

@@ -1,10 +1,4 @@
-//! Reads a follower's responses to pipelined appends and decides when openraft may see them.
-//!
-//! openraft credits one acknowledgement to every in-flight request whose last entry it covers, and treats the send time
-//! of the newest as proof that the follower still accepted this leader then. A request without entries has the same
-//! last entry as its predecessor, so a late response to the predecessor could confirm a read that began after the
-//! follower had stopped accepting this leader. An acknowledgement is therefore withheld until every request that it
-//! covers has its own response (docs/adr/0023).
+//! Reads a follower's responses to pipelined appends.
 
 use std::io;
 use std::sync::Arc;
@@ -13,17 +7,17 @@ use std::time::Duration;
 use environment::channel::mpsc;
 use environment::{Environment, Instant, timeout};
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::io::AsyncRead;
 
-use super::codec;
+use super::codec::{self, AppendResponse};
 use super::types::{LogId, Types};
 use crate::limits::{APPEND_BYTES_MAX, PEER_APPEND_TIMEOUT};
 use crate::metrics::PeerMetrics;
 use crate::peer::frames::{self, Kind};
 
 /// The outcome of an append, as openraft expects it.
-pub(super) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+pub(super) type Appended = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// A request that was taken from openraft and has no response yet.
 pub(super) struct InFlight {
@@ -52,20 +46,25 @@ impl InFlight {
         PEER_APPEND_TIMEOUT + Duration::from_secs((self.bytes.saturating_sub(APPEND_BYTES_MAX) >> 20) as u64)
     }
 
-    /// Returns whether openraft counts an acknowledgement of `matched` as covering this request. It mirrors the
-    /// condition in openraft's `InflightAppendQueue::drain_acked`.
-    fn is_credited_by(&self, matched: Option<LogId>) -> bool {
-        matched >= self.last || matched > self.previous
+    /// Converts the response to this request. Rejects responses that no correct follower sends, because openraft would panic on
+    /// them or count entries that were never sent.
+    pub(super) fn outcome(&self, response: AppendResponse) -> Appended {
+        let invalid = |problem: &str| Err(NetworkError::from_string(problem).into());
+        match (response, self.previous) {
+            (AppendResponse::Success, _) => Ok(Ok(self.last)),
+            (AppendResponse::PartialSuccess(matched), _) if matched <= self.last => Ok(Ok(matched)),
+            (AppendResponse::PartialSuccess(_), _) => invalid("the peer acknowledged entries that were not sent"),
+            (AppendResponse::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            (AppendResponse::Conflict, None) => invalid("the peer reported a conflict before the first entry"),
+            (AppendResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+        }
     }
 }
 
 /// The response side of one append stream.
 pub(super) struct Responses<R> {
     read: R,
-    /// Invariant: a request is queued here in the same poll that takes it from openraft.
     in_flight: mpsc::UnboundedReceiver<InFlight>,
-    /// The oldest request in flight, if it was already taken from the queue.
-    oldest: Option<InFlight>,
     ended: bool,
     environment: Environment,
     metrics: Arc<PeerMetrics>,
@@ -81,31 +80,22 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         Responses {
             read,
             in_flight,
-            oldest: None,
+
             ended: false,
             environment,
             metrics,
         }
     }
 
-    /// Returns the next outcome, which may cover several requests. The stream ends after a rejection or an error.
+    /// Returns the outcome of the next request. The stream ends after a rejection or an error.
     pub(super) async fn next(&mut self) -> Option<Appended> {
-        while !self.ended {
-            let request = match self.oldest.take() {
-                Some(request) => request,
-                None => self.in_flight.recv().await?,
-            };
-            let outcome = self.response_to(&request).await;
-            let Ok(Ok(matched)) = outcome else {
-                self.ended = true;
-                return Some(outcome);
-            };
-            self.oldest = self.in_flight.try_recv().ok();
-            if !self.oldest.as_ref().is_some_and(|next| next.is_credited_by(matched)) {
-                return Some(outcome);
-            }
+        if self.ended {
+            return None;
         }
-        None
+        let request = self.in_flight.recv().await?;
+        let outcome = self.response_to(&request).await;
+        self.ended = !matches!(outcome, Ok(Ok(_)));
+        Some(outcome)
     }
 
     async fn response_to(&mut self, request: &InFlight) -> Appended {
@@ -115,10 +105,10 @@ impl<R: AsyncRead + Unpin> Responses<R> {
             Ok(_) => self.metrics.appended(request.sent_at, now),
             Err(error) => self.metrics.failed(now, error),
         }
-        to_outcome(response?, request.previous, request.last)
+        request.outcome(response?)
     }
 
-    async fn read_response(&mut self, limit: Duration) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    async fn read_response(&mut self, limit: Duration) -> Result<AppendResponse, RPCError<Types>> {
         let frame = timeout(&self.environment, limit, frames::read(&mut self.read)).await;
         let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(Some(frame)) if frame.kind == Kind::Response => match codec::decode_append_response(&frame.body) {
@@ -133,22 +123,10 @@ impl<R: AsyncRead + Unpin> Responses<R> {
     }
 }
 
-/// Rejects responses that no correct follower sends; openraft would panic on them or count entries that were never sent.
-fn to_outcome(response: AppendEntriesResponse<Types>, previous: Option<LogId>, last: Option<LogId>) -> Appended {
-    let problem = match &response {
-        AppendEntriesResponse::Conflict if previous.is_none() => "the peer reported a conflict before the first entry",
-        AppendEntriesResponse::PartialSuccess(matched) if *matched > last => {
-            "the peer acknowledged entries that were not sent"
-        }
-        _ => return Ok(response.into_stream_result(previous, last)),
-    };
-    Err(NetworkError::from_string(problem).into())
-}
-
 #[cfg(test)]
 mod tests {
     use environment::real;
-    use futures::FutureExt;
+
     use machine::{Index, NodeId, Term};
     use tokio::io::DuplexStream;
 
@@ -188,25 +166,14 @@ mod tests {
         let frame = Frame {
             kind: Kind::Response,
             id: 0,
-            body: codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(id(index))).into(),
+            body: codec::encode_append_response(&AppendResponse::PartialSuccess(id(index))).into(),
         };
         frames::write(follower, &frame).await.expect("the pipe is open");
     }
 
     #[tokio::test]
-    async fn acknowledgement_waits_for_covered_requests() {
-        let (mut responses, mut follower) = stream(&[(4, 5), (5, 5)]);
-        acknowledge(&mut follower, 5).await;
-        let mut next = std::pin::pin!(responses.next());
-        assert!((&mut next).now_or_never().is_none());
-        acknowledge(&mut follower, 5).await;
-        assert!(matches!(next.await, Some(Ok(Ok(matched))) if matched == id(5)));
-    }
-
-    #[tokio::test]
-    async fn withheld_acknowledgement_is_dropped_on_disconnect() {
-        let (mut responses, mut follower) = stream(&[(4, 5), (5, 5)]);
-        acknowledge(&mut follower, 5).await;
+    async fn stream_ends_after_a_disconnect() {
+        let (mut responses, follower) = stream(&[(4, 5), (5, 5)]);
         drop(follower);
         assert!(matches!(responses.next().await, Some(Err(_))));
         assert!(responses.next().await.is_none());

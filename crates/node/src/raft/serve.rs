@@ -8,11 +8,11 @@ use environment::channel::mpsc;
 use futures::StreamExt;
 use machine::NodeId;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tracing::debug;
 
-use super::codec;
+use super::codec::{self, AppendResponse};
 use super::group::Group;
 use super::succession::{Evidence, Succession};
 use super::types::{Entry, Payload, Types};
@@ -80,10 +80,11 @@ impl PeerService {
                     return Err(CallFailure::new(DISK_FULL));
                 }
                 let response = raft.append_entries(request).await.map_err(CallFailure::new)?;
+                let response = response.map_or_else(AppendResponse::from, |_| AppendResponse::Success);
                 Ok(codec::encode_append_response(&response))
             }
             Kind::Vote | Kind::PreVote => {
-                let request = codec::decode_vote(&body).map_err(CallFailure::new)?;
+                let request = codec::decode_vote(&body, self.group.vote()).map_err(CallFailure::new)?;
                 // A term probe is not an election. It is not counted, and a node that may not vote also responds to it.
                 if kind == Kind::PreVote && request.vote.leader_id.term == 0 {
                     let response = raft.pre_vote(request).await.map_err(CallFailure::new)?;
@@ -139,10 +140,8 @@ impl PeerService {
             let mut out = BytesMut::new();
             while let Some(response) = responses.next().await {
                 let response = response.map_err(io::Error::other)?;
-                let body = match response {
-                    Ok(matched) => codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(matched)),
-                    refused @ Err(_) => codec::encode_append_response(&refused.into()),
-                };
+                let response = response.map_or_else(AppendResponse::from, AppendResponse::PartialSuccess);
+                let body = codec::encode_append_response(&response);
                 frames::put(&Frame::new(Kind::Response, 0, body), &mut out);
                 write.write_all(&out).await?;
                 write.flush().await?;

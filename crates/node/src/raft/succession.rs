@@ -9,7 +9,6 @@ use environment::{Environment, timeout};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use machine::NodeId;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use tracing::debug;
@@ -70,7 +69,8 @@ impl Evidence {
     pub(super) fn grants(&self, request: &VoteRequest<Types>, response: &VoteResponse<Types>) -> bool {
         let is_eligible =
             request.last_log_id >= response.last_log_id && request.vote.leader_id.term > response.vote.leader_id.term;
-        response.vote_granted || request.leadership_transfer && is_eligible && self.has_exited(response.vote)
+        let is_early = request.leadership_transfer_from.is_some();
+        response.vote_granted || is_early && is_eligible && self.has_exited(response.vote)
     }
 }
 
@@ -146,8 +146,7 @@ impl Succession {
     /// Probes the leader's address until a process responds or this node stops following `gone`. While the leader is
     /// silent and connections are refused, campaigns in turns with the other voters.
     async fn campaign_if_exited(&self, gone: NodeId, environment: &Environment) {
-        // The borrow must end before `view` borrows the metrics again, which would deadlock with a waiting Raft core.
-        let vote = self.group.handle().metrics().borrow_watched().vote;
+        let vote = self.group.vote();
         let view = self.group.view();
         let voters = view.members.iter().filter(|member| member.voter);
         let voters: Vec<NodeId> = voters.map(|member| member.node).collect();
@@ -195,7 +194,7 @@ impl Succession {
             return;
         };
         let mut request = VoteRequest::new(Vote::new(leader.leader_id.term + 1, node.0), own.last_log_id);
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(leader);
         let (body, limit) = (codec::encode_vote(&request), Duration::from_millis(ELECTION_MS_MIN));
         let ask = |voter| {
             let (caller, body) = (self.group.caller(voter), body.clone());
@@ -236,7 +235,7 @@ mod tests {
 
     fn grants_if(evidence: &Evidence, term: u64, last: u64, is_early: bool) -> bool {
         let mut request = VoteRequest::new(Vote::new(term, 2), to_log_id(Index(last), Term(5)));
-        request.leadership_transfer = is_early;
+        request.leadership_transfer_from = is_early.then(|| Vote::new_committed(5, 1));
         let response = VoteResponse::new(Vote::new_committed(5, 1), to_log_id(Index(10), Term(5)), false);
         evidence.grants(&request, &response)
     }

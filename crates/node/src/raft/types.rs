@@ -89,6 +89,6 @@ pub fn from_log_id(id: &LogId) -> (Index, Term) {
 /// Returns the voters and the learners of a membership.
 pub fn members(membership: &Membership) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let voters = membership.voter_ids().map(NodeId).collect();
-    let learners = membership.learner_ids().map(NodeId).collect();
+    let learners = membership.non_write_voter_ids().map(NodeId).collect();
     (voters, learners)
 }

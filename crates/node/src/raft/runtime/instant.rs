@@ -13,6 +13,14 @@ impl instant::Instant for RaftInstant {
     fn now() -> RaftInstant {
         RaftInstant(with_current(|environment| environment.pace.at(environment.clock.now())))
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<RaftInstant> {
+        self.0.0.checked_add(duration).map(Instant).map(RaftInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<RaftInstant> {
+        self.0.0.checked_sub(duration).map(Instant).map(RaftInstant)
+    }
 }
 
 impl Add<Duration> for RaftInstant {

@@ -19,7 +19,6 @@ use environment::{BoxFuture, Environment, TaskGroup, with_current};
 use futures::FutureExt;
 use openraft::{AsyncRuntime, OptionalSend};
 
-use crate::limits::CALL_TIMEOUT_FACTOR;
 use channels::{Mpsc, Mutex, Oneshot};
 use instant::RaftInstant;
 use watch::Watch;
@@ -144,8 +143,7 @@ impl AsyncRuntime for Runtime {
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> WithTimeout<F> {
         WithTimeout {
             future: Box::pin(future),
-            // openraft uses this timeout only for calls to other members.
-            limit: Self::sleep(duration * CALL_TIMEOUT_FACTOR),
+            limit: Self::sleep(duration),
         }
     }
 
