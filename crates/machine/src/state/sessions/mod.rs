@@ -118,6 +118,7 @@ impl Sessions {
         let Some(session) = self.open.get_mut(&idempotency_key.session) else {
             return SessionLookup::Expired;
         };
+        debug_assert!(session.used <= now, "a session's last use is not after the log time");
         if is_idle(session, now) {
             self.forget(idempotency_key.session);
             return SessionLookup::Expired;
@@ -140,9 +141,21 @@ impl Sessions {
     /// Caches the reply to a request that was [`SessionLookup::New`]. Discards the replies that the client has
     /// confirmed receiving, and those that exceed the limits.
     pub(crate) fn remember(&mut self, idempotency_key: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
+        debug_assert!(
+            self.has(idempotency_key.session),
+            "a session stays open while its request runs"
+        );
+        debug_assert!(
+            self.dirty.contains(&idempotency_key.session),
+            "a session that changes is saved at the next checkpoint"
+        );
         let Some(session) = self.open.get_mut(&idempotency_key.session) else {
             return;
         };
+        debug_assert!(
+            session.is_new(idempotency_key.sequence),
+            "a request is applied at most once"
+        );
         let before = session.bytes;
         session.highest = session.highest.max(idempotency_key.sequence);
         session.bytes += reply_bytes(&reply, request.is_some());
@@ -152,6 +165,7 @@ impl Sessions {
         let settled = idempotency_key.settled.min(idempotency_key.sequence);
         session.shrink(window.max(settled), limits::SESSION_REPLY_BYTES_MAX);
         self.bytes = self.bytes - before + session.bytes;
+        session.debug_check(idempotency_key.sequence);
         while self.bytes > limits::SESSIONS_REPLY_BYTES_MAX && self.open.len() > 1 {
             self.forget_oldest();
         }
@@ -232,6 +246,33 @@ impl Sessions {
 }
 
 impl Session {
+    /// Returns whether a request with this sequence number would be applied.
+    fn is_new(&self, sequence: Sequence) -> bool {
+        sequence >= self.floor && self.replies.get(sequence).is_none()
+    }
+
+    /// Asserts the invariants that hold after the reply to `applied` has been recorded:
+    ///
+    /// - A retry of that request is not applied.
+    /// - No reply is below the floor.
+    /// - The floor is within the window of the highest sequence number.
+    ///
+    /// A session from another cluster is not validated, so they may not hold before its first request.
+    fn debug_check(&self, applied: Sequence) {
+        debug_assert!(
+            !self.is_new(applied),
+            "an applied request has a reply or is below the floor"
+        );
+        debug_assert!(
+            self.replies.first().is_none_or(|cached| cached.sequence >= self.floor),
+            "no reply is below the floor"
+        );
+        debug_assert!(
+            self.highest.0.saturating_sub(self.floor.0) < limits::SESSION_WINDOW,
+            "the floor is within the window"
+        );
+    }
+
     /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large.
     pub(crate) fn encode_for_transfer(&self) -> Vec<u8> {
         let mut bytes = self.to_bytes();

@@ -63,6 +63,10 @@ impl Replies {
     /// Discards the reply with the lowest sequence number.
     #[inline]
     pub(super) fn forget_first(&mut self) {
+        debug_assert!(
+            self.0.get(1).is_none_or(|second| self.0[0].sequence < second.sequence),
+            "replies are discarded in sequence order"
+        );
         self.0.pop_front();
         // Release the excess capacity once the client has caught up.
         let (left, capacity) = (self.0.len(), self.0.capacity());
