@@ -158,6 +158,10 @@ impl ApplyContext<'_, '_> {
             numbers.is_some_and(|numbers| numbers.contains(&produce.partition))
         };
         let open = self.machine.kafka.open_transactions.get(context.id);
+        debug_assert!(
+            open.is_none_or(|open| open.status == TransactionStatus::Open),
+            "an ended transaction is not listed as open"
+        );
         if open
             .is_some_and(|open| open.producer == by && has_partition(open) && !open.is_outdated(&self.machine.catalog))
         {
@@ -207,6 +211,11 @@ impl ApplyContext<'_, '_> {
             (Committed, true) | (Aborted, false) if !raises_epoch => return Ok(by.to_result()),
             (Empty | Committed | Aborted, _) => return Err(Code::INVALID_TXN_STATE.into()),
         }
+        debug_assert_eq!(
+            transaction.status,
+            if commits { Committed } else { Aborted },
+            "a transaction ends with the acknowledged outcome"
+        );
         transaction.previous = raises_epoch.then_some(by);
         if raises_epoch {
             transaction.producer = self.next_epoch(by, context.position)?;
@@ -229,6 +238,13 @@ impl ApplyContext<'_, '_> {
             };
             for number in numbers {
                 self.append_marker(topic, &topic.stream(*number), transaction.producer, commits)?;
+                debug_assert!(
+                    !self
+                        .machine
+                        .kafka
+                        .is_open(&topic.stream(*number), transaction.producer.id),
+                    "a completed transaction is not open in any of its partitions"
+                );
             }
         }
         let offsets = std::mem::take(&mut transaction.offsets);

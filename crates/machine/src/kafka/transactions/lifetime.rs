@@ -89,13 +89,23 @@ impl Machine {
             transaction.history = None;
             entry.save_transaction(&String::from_utf8_lossy(&id), transaction)?;
         }
+        debug_assert!(
+            self.kafka.open_transactions.values().all(|open| open.history.is_none()),
+            "fencing reaches every open transaction"
+        );
         Ok(())
     }
 }
 
 impl ApplyContext<'_, '_> {
     pub(super) fn transaction(&self, id: &str) -> Result<Option<Transaction>, StateError> {
-        self.get(&Kind::Transaction.key(&[id.as_bytes()]))
+        let stored = self.get::<Transaction>(&Kind::Transaction.key(&[id.as_bytes()]))?;
+        debug_assert_eq!(
+            stored.as_ref().filter(|it| it.status == TransactionStatus::Open),
+            self.machine.kafka.open_transactions.get(id).map(|open| &**open),
+            "the open transactions in memory match their rows"
+        );
+        Ok(stored)
     }
 
     pub(super) fn save_transaction(&mut self, id: &str, transaction: Transaction) -> Result<(), StateError> {
@@ -129,6 +139,11 @@ impl ApplyContext<'_, '_> {
         for (position, (id, transaction)) in expired.take(ABORTS_MAX).enumerate() {
             let mut transaction = Transaction::clone(transaction);
             self.complete(&mut transaction, false)?;
+            debug_assert_eq!(
+                transaction.status,
+                TransactionStatus::Aborted,
+                "an expired transaction is aborted"
+            );
             transaction.previous = Some(transaction.producer);
             transaction.producer = self.next_epoch(transaction.producer, position)?;
             self.register_producer(transaction.producer.id, &transaction.principal)?;
@@ -189,6 +204,10 @@ impl ApplyContext<'_, '_> {
             self.complete(&mut transaction, false)?;
             self.save_transaction(id, transaction)?;
         }
+        debug_assert!(
+            self.machine.kafka.open_transactions.is_empty(),
+            "no outdated transaction stays open"
+        );
         Ok(())
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::kafka::model::transaction::TransactionStatus;
 use crate::kafka::{ApplyContext, Code, Committed, OperationError, StagedOffset, Transaction};
 use crate::log::codec::Codec;
 use crate::{StateError, limits};
@@ -35,6 +36,11 @@ impl ApplyContext<'_, '_> {
     }
 
     pub(super) fn save_with_offsets(&mut self, id: &str, transaction: Transaction) -> Result<u64, OperationError> {
+        debug_assert_eq!(
+            transaction.status,
+            TransactionStatus::Open,
+            "only an open transaction stages offsets"
+        );
         if transaction.offsets.to_bytes().len() > limits::TRANSACTION_OFFSETS_BYTES_MAX {
             return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
         }
