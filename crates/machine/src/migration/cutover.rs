@@ -31,6 +31,41 @@ impl Catalog {
             }
         }
     }
+
+    /// Asserts the invariants of the serving state as of the entry at `index`:
+    ///
+    /// - The cluster is taking over exactly while a takeover in progress knows the source's fence.
+    /// - A fenced cluster has no takeover in progress.
+    /// - A handover follows its fence, and neither is after `index`.
+    /// - Ownership is unresolved only while a response is pending.
+    pub(super) fn debug_check_serving(&self, index: Index) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let taking_over = match &self.cluster.service.serving {
+            Serving::Here => None,
+            Serving::TakingOver { change } => Some(*change),
+            Serving::Fenced { fence } => {
+                debug_assert!(fence.index <= index, "a fence is an applied entry");
+                debug_assert!(self.takeover().is_none(), "a fenced cluster does not take over");
+                None
+            }
+            Serving::HandedOver { fence, index: since } => {
+                debug_assert!(fence.index < *since && *since <= index, "a handover follows its fence");
+                None
+            }
+            Serving::Unresolved { pending, .. } => {
+                debug_assert!(!pending.is_empty(), "unresolved ownership awaits a response");
+                None
+            }
+        };
+        let fenced = self.takeover().filter(|(_, takeover)| takeover.fence.is_some());
+        debug_assert_eq!(
+            taking_over,
+            fenced.map(|(id, _)| id),
+            "the serving state names the fenced takeover"
+        );
+    }
 }
 
 impl Machine {
@@ -64,7 +99,16 @@ impl Machine {
                 self.reopen(index, time, &others, world)?;
                 Ok(Decision::Done { index })
             }
-            _ => Ok(hand_over(self.catalog_mut(), index, time, request)),
+            _ => {
+                let before = cfg!(debug_assertions).then(|| self.catalog.cluster.service.serving.clone());
+                let decision = hand_over(self.catalog_mut(), index, time, request);
+                debug_assert!(
+                    before.is_none_or(|before| is_handover_transition(&before, &self.catalog.cluster.service.serving)),
+                    "a handover requires its fence, and is permanent"
+                );
+                self.catalog.debug_check_serving(index);
+                Ok(decision)
+            }
         }
     }
 
@@ -145,6 +189,17 @@ fn hand_over(catalog: &mut Catalog, index: Index, time: TimeMs, request: HandOve
             "this cluster has not handed over to another cluster, or is already taking over again (abort that takeover \
              first)",
         ),
+    }
+}
+
+/// Returns whether a step other than a reopening may change the serving state from `before` to `after`.
+fn is_handover_transition(before: &Serving, after: &Serving) -> bool {
+    match (before, after) {
+        (Serving::Here, Serving::Fenced { .. })
+        | (Serving::Fenced { .. }, Serving::Here)
+        | (Serving::Unresolved { .. }, Serving::Unresolved { .. } | Serving::Here | Serving::HandedOver { .. }) => true,
+        (Serving::Fenced { fence }, Serving::HandedOver { fence: committed, .. }) => fence == committed,
+        _ => after.is_unchanged(before),
     }
 }
 

@@ -30,6 +30,11 @@ impl Machine {
     /// Updates a table's digest with changes that all belong to it. Returns the table's application.
     pub(super) fn update_digest(&mut self, changes: &[TrackedChange]) -> Option<String> {
         let table = changes.first()?.table;
+        debug_assert_eq!(
+            self.tracking.tables.contains_key(&table),
+            self.tracking.digests.contains_key(&table),
+            "exactly the tracked tables have digests"
+        );
         let tracked = self.tracking.digests.get_mut(&table)?;
         // The backfill adds the later rows when it reaches them.
         let is_covered = |key: &Bytes| tracked.backfilled_to.as_ref().is_none_or(|last| key <= last);
@@ -73,6 +78,14 @@ impl Machine {
 
     /// Adds the next rows of one of an application's tables to its digest.
     pub(super) fn backfill_digests(&mut self, application: &str, state: &dyn StateRead) -> Result<(), StateError> {
+        debug_assert_eq!(
+            self.catalog
+                .journals
+                .get(application)
+                .is_some_and(|it| it.needs_backfill),
+            self.next_backfill(application).is_some(),
+            "the catalog and the digests agree on pending backfills"
+        );
         let Some((table, after)) = self.next_backfill(application) else {
             return Ok(());
         };
@@ -81,6 +94,7 @@ impl Machine {
             bytes: limits::SCAN_BYTES_MAX,
         };
         let (rows, is_complete) = self.scan_images(state, application, table, &after, &mut budget)?;
+        debug_assert!(is_complete || !rows.is_empty(), "an incomplete backfill makes progress");
         if let Some(tracked) = self.tracking.digests.get_mut(&table) {
             for (key, image) in &rows {
                 tracked.digest.replace(None, Some(image.hash(key)));

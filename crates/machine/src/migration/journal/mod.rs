@@ -162,6 +162,10 @@ impl Machine {
 
     /// Adds the changes of the entry at `index` to the table digests and the journals.
     pub(crate) fn record_changes(&mut self, index: Index, changes: &[TrackedChange], txn: &mut dyn StateTxn) {
+        debug_assert!(
+            changes.is_sorted_by(|one, next| (one.table, &one.key) < (next.table, &next.key)),
+            "an entry has one change per row, ordered by table and key"
+        );
         let mut by_application: BTreeMap<String, Vec<&TrackedChange>> = BTreeMap::new();
         for table in changes.chunk_by(|one, other| one.table == other.table) {
             if let Some(application) = self.update_digest(table) {
@@ -212,6 +216,7 @@ impl Machine {
         self.track_tables(index, state)?;
         for application in &applications {
             self.record_reader_starts(application, index);
+            self.debug_check_readers(application, index);
         }
         Ok(())
     }
@@ -256,6 +261,21 @@ impl Machine {
             if let Some(at_switch) = &mut reader.at_switch {
                 at_switch.clone_from(&digests);
             }
+        }
+    }
+
+    /// Asserts that no reader starts after the entry at `index`, or after the end of the journal.
+    fn debug_check_readers(&self, application: &str, index: Index) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let journal = self.catalog.journals.get(application);
+        for reader in journal.into_iter().flat_map(|journal| journal.readers.values()) {
+            debug_assert!(reader.since <= index, "a reader starts at an applied entry");
+            debug_assert!(
+                reader.offset <= self.journal_end(application),
+                "a reader starts within the journal"
+            );
         }
     }
 

@@ -74,6 +74,10 @@ impl<'a> Tracker<'a> {
 
     fn record_deletion(&mut self, table: TableId, key: &[u8]) {
         if self.tables.contains_key(&table) && self.catalog.has(Feature::Remainders) {
+            debug_assert!(
+                self.error.is_some() || self.originals.contains_key(&(table, Bytes::copy_from_slice(key))),
+                "a row's original is saved before its deletion"
+            );
             self.deleted.insert((table, Bytes::copy_from_slice(key)));
         }
     }

@@ -109,6 +109,27 @@ impl Replication {
         self.sources.iter().any(|source| source.scan.is_some())
     }
 
+    /// Asserts the invariants that hold whenever the state is stored:
+    ///
+    /// - The rows correspond to a source index only if no scan or queued work remains, and all digests are known.
+    /// - A verdict or such an index requires a position in the source's journal.
+    pub(crate) fn debug_check(&self) {
+        if self.consistent_at.is_some() {
+            debug_assert!(
+                !self.is_scanning() && !self.has_queue,
+                "a consistent copy has no pending work"
+            );
+            debug_assert!(
+                self.sources.iter().all(|source| source.digest.is_some()),
+                "a consistent copy has every source digest"
+            );
+        }
+        debug_assert!(
+            self.cursor.is_some() || (self.consistent_at.is_none() && self.verdict == ReplicationVerdict::Pending),
+            "a comparison requires a position in the journal"
+        );
+    }
+
     /// Starts to scan all tables again, from the current end of the source's journal.
     pub(crate) fn restart(&mut self, is_reverse: bool) {
         self.sources.iter_mut().for_each(|source| source.restart(is_reverse));

@@ -12,6 +12,10 @@ use crate::{StateError, limits};
 impl Machine {
     /// Audits the next rows of the first target table whose audit is incomplete.
     pub(super) fn audit(&mut self, pass: &mut Pass<'_>, world: &mut World<'_>) -> Result<(), StateError> {
+        debug_assert!(
+            !pass.state.is_scanning() && !pass.state.has_queue,
+            "an audit runs only when all records are current"
+        );
         let mut budget = limits::MIGRATION_WORK_ROWS_MAX;
         let pending = pass
             .state
@@ -48,6 +52,10 @@ impl Machine {
             .ledger
             .list(&*world.txn, (Kind::Record, target.space), range, limit)?;
         target.audit = records.cut_at().or(rows.cut_at()).cloned();
+        debug_assert!(
+            target.audit.as_ref().is_none_or(|last| *last > after),
+            "an audit only moves forward"
+        );
         let mut owned: Vec<&Bytes> = Vec::new();
         for (key, stored) in &records.rows {
             let id = (target.space, key.clone());

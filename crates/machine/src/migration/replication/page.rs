@@ -231,6 +231,10 @@ impl Machine {
             &*world.txn,
         )?;
         let until = known.cut_at().or(until).cloned();
+        debug_assert!(
+            until.is_none() || until > pass.state.sources[position].scan,
+            "a scan only moves forward"
+        );
         let rows = &rows[..rows.partition_point(|(key, _)| has_passed(until.as_ref(), key))];
         let loaded = if known.rows.is_empty() {
             self.bulk_load(pass, position, rows, world)?
@@ -265,12 +269,17 @@ impl Machine {
             }
         }
         updates.sort_by(|one, other| one.key.cmp(&other.key));
+        debug_assert!(
+            updates.is_sorted_by(|one, next| one.key < next.key),
+            "a scan updates each row once"
+        );
         self.apply_each(pass, &updates, world)?;
         pass.state.sources[position].scan = until;
         Ok(())
     }
 
     fn store_pass(&mut self, change: ChangeId, pass: Pass<'_>) {
+        pass.debug_check();
         let Pass {
             index,
             mut state,

@@ -8,7 +8,7 @@ use super::round_trip::Inverse;
 use crate::log::codec::Codec;
 use crate::migration::model::mapping::MappedTable;
 use crate::migration::model::replication::{Origin, Replication, TargetState};
-use crate::{Index, PlanMigration, TableProgress, TimeMs};
+use crate::{Index, PlanMigration, TableProgress, TimeMs, limits};
 
 /// A migration during the entry that applies a page. `state` and `progress` are stored at the end of the entry.
 pub(super) struct Pass<'p> {
@@ -36,6 +36,23 @@ pub(super) struct Pass<'p> {
 }
 
 impl Pass<'_> {
+    /// Asserts the invariants that hold at the end of a page:
+    ///
+    /// - The previous page belongs to an earlier entry.
+    /// - Each table of the plan has a state and a progress record.
+    /// - The budget is within the limit for one entry.
+    pub(super) fn debug_check(&self) {
+        debug_assert!(self.state.last_page < self.index, "an entry applies at most one page");
+        debug_assert!(
+            self.state.sources.len() == self.plan.tables.len() && self.progress.len() == self.plan.tables.len(),
+            "each planned table has a state and a progress record"
+        );
+        debug_assert!(
+            self.budget <= limits::MIGRATION_WORK_ROWS_MAX,
+            "the budget is within an entry's limit"
+        );
+    }
+
     pub(super) fn is_reverse(&self) -> bool {
         self.origin.is_reverse
     }

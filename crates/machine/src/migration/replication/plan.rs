@@ -33,6 +33,7 @@ impl Catalog {
 
     /// Stores a migration's state, and copies the totals that outlive the migration to its origin.
     pub(super) fn store_replication(&mut self, change: ChangeId, state: Replication) {
+        state.debug_check();
         if let Some(origin) = self.origins.get_mut(&state.origin).filter(|origin| !origin.is_reverse) {
             origin.history = state.options.source_history;
             for source in &state.sources {

@@ -43,6 +43,10 @@ impl Catalog {
     pub(super) fn continue_indexes(&mut self, index: Index, other: ClusterId, last: Index) {
         let offset = self.lineage.relatives.get(&other).map_or(0, |it| it.index_offset);
         self.raise_index_offset(index, last.0.saturating_add(offset));
+        debug_assert!(
+            !self.has(Feature::VerifiedMigrations) || self.command_index(index) >= last,
+            "the index that applications see never decreases across clusters"
+        );
     }
 
     /// Raises the offset before this cluster reopens, past the last entry that it has copied back from its successor.

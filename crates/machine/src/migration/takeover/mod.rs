@@ -58,6 +58,28 @@ impl Catalog {
     }
 }
 
+impl Takeover {
+    /// Asserts the invariants of a takeover in progress:
+    ///
+    /// - It began while this cluster served, or after this cluster handed over to the source.
+    /// - The transfer of client state, the decision and a pending abort all follow the source's fence.
+    /// - This cluster's own client state is deleted only after the decision.
+    fn debug_check(&self) {
+        debug_assert!(
+            self.before == Serving::Here || self.is_reverse(),
+            "a takeover begins while this cluster or its source serves"
+        );
+        debug_assert!(
+            self.fence.is_some() || !(self.has_client_state || self.decided || self.giving_up.is_some()),
+            "a takeover makes no progress before the fence"
+        );
+        debug_assert!(
+            self.decided || !self.cleared,
+            "client state is deleted only after the decision"
+        );
+    }
+}
+
 /// Plans a takeover, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeover) -> Decision {
     if let Err(reason) = check(catalog, &plan) {
@@ -186,6 +208,7 @@ impl Machine {
             let reason = format!("change {id} is not a takeover in progress");
             return Ok(refused("unknown_change", reason));
         };
+        takeover.debug_check();
         let is_known = |fence| takeover.fence == Some(fence);
         match request.step {
             // Another cluster may have taken over from this one since the plan was made.
@@ -235,6 +258,7 @@ impl Machine {
                 return Ok(refused("takeover_passed", reason));
             }
         }
+        self.catalog.debug_check_serving(index);
         Ok(Decision::Done { index })
     }
 
@@ -248,6 +272,7 @@ impl Machine {
             if has_index_offset {
                 takeover.last = Bytes::from_static(index_offset::FIRST_KEY);
             }
+            debug_assert_eq!(*stage, Stage::Preparing, "a takeover is fenced only once");
             *stage = Stage::Ready;
             takeover.fence = Some(fence);
         }
@@ -264,6 +289,11 @@ impl Machine {
         index: Index,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
+        debug_assert_eq!(
+            self.catalog.cluster.service.serving,
+            Serving::TakingOver { change: id },
+            "staged state is activated only while taking over"
+        );
         if forced && self.catalog.has(Feature::Calls) {
             self.catalog_mut().cluster.calls.is_takeover_forced = true;
         }
@@ -279,6 +309,10 @@ impl Machine {
     }
 
     fn open(&mut self, id: ChangeId, takeover: &Takeover, forced: bool, index: Index) {
+        debug_assert!(
+            self.catalog.takeover().is_some_and(|(_, it)| it.decided && it.cleared),
+            "serving starts only after the decision and the cleanup"
+        );
         let at = (index, self.position.time);
         let cluster = takeover.plan.cluster;
         let catalog = self.catalog_mut();
