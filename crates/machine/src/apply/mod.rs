@@ -2,6 +2,7 @@
 
 mod control;
 mod documents;
+mod invariants;
 mod persistence;
 mod read;
 pub(crate) mod requests;
@@ -29,11 +30,17 @@ impl Machine {
     /// # Errors
     /// Returns [`Stop`]. After a park, the machine and the state are unchanged. After a halt, both are invalid.
     pub fn apply(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
-        if self.catalog.journals.is_empty() {
+        self.debug_check_next(index);
+        let before = cfg!(debug_assertions).then(|| invariants::Progress::of(self));
+        let result = if self.catalog.journals.is_empty() {
             self.apply_entry(index, payload, world)
         } else {
             self.apply_tracked(index, payload, world)
+        };
+        if let Some(before) = before {
+            invariants::Progress::of(self).debug_check(&before, &result);
         }
+        result
     }
 
     fn apply_entry(&mut self, index: Index, payload: &[u8], world: &mut World<'_>) -> Result<Output, Stop> {
@@ -164,6 +171,7 @@ impl Machine {
 
     /// Applies the Raft membership entry at `index`.
     pub fn apply_members(&mut self, index: Index, voters: BTreeSet<NodeId>, learners: BTreeSet<NodeId>) {
+        self.debug_check_next(index);
         let catalog = self.catalog_mut();
         catalog.voters = voters;
         catalog.learners = learners;

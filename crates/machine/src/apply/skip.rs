@@ -58,6 +58,7 @@ impl Machine {
                 skip.entry
             )));
         }
+        self.debug_check_next(index);
         let mut reader = Reader::new(payload);
         // Ignore decoding errors, because they may be the reason why the entry is being skipped.
         let head = Head::read(&mut reader).ok().flatten();

@@ -1,0 +1,79 @@
+//! Debug assertions that hold for every kind of entry.
+
+use crate::{Index, Level, Machine, Output, StateDigest, Stop, TimeMs};
+
+impl Machine {
+    /// Asserts the invariants that hold before the entry at `index`:
+    ///
+    /// - The entry directly follows the last applied one.
+    /// - No import command is running.
+    /// - Tables are tracked only while a journal exists, because their digests would otherwise miss writes.
+    pub(super) fn debug_check_next(&self, index: Index) {
+        debug_assert_eq!(
+            index,
+            self.position.applied.next(),
+            "entries are applied in order, without gaps"
+        );
+        debug_assert!(!self.is_importing, "no import command runs between entries");
+        debug_assert!(
+            self.tracking.tables.is_empty() || !self.catalog.journals.is_empty(),
+            "tables are tracked only while a journal exists"
+        );
+    }
+}
+
+/// The values that are compared before and after an entry.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Progress {
+    applied: Index,
+    time: TimeMs,
+    digest: StateDigest,
+    level: Level,
+    serves: bool,
+    fences: u64,
+    index_offset: u64,
+}
+
+impl Progress {
+    pub(super) fn of(machine: &Machine) -> Progress {
+        Progress {
+            applied: machine.position.applied,
+            time: machine.position.time,
+            digest: machine.position.digest,
+            level: machine.catalog.cluster.level,
+            serves: machine.catalog.serves(),
+            fences: machine.catalog.cluster.service.fences,
+            index_offset: machine.catalog.lineage.index_offset,
+        }
+    }
+
+    /// Asserts the invariants of applying one entry:
+    ///
+    /// - The applied index advances by one.
+    /// - The log time, the level and the index offset never decrease.
+    /// - The number of fences never decreases, and increases if the cluster stops serving.
+    /// - A park changes nothing.
+    pub(super) fn debug_check(&self, before: &Progress, result: &Result<Output, Stop>) {
+        match result {
+            Ok(_) => {
+                debug_assert_eq!(
+                    self.applied,
+                    before.applied.next(),
+                    "an entry advances the applied index by one"
+                );
+                debug_assert!(self.time >= before.time, "log time never decreases");
+                debug_assert!(self.level >= before.level, "the level never decreases");
+                debug_assert!(
+                    self.index_offset >= before.index_offset,
+                    "the index offset never decreases"
+                );
+                debug_assert!(
+                    self.fences >= before.fences + u64::from(before.serves && !self.serves),
+                    "every interruption of serving is counted"
+                );
+            }
+            Err(Stop::Park(_)) => debug_assert_eq!(self, before, "a park leaves the machine unchanged"),
+            Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. }) => {}
+        }
+    }
+}
