@@ -86,6 +86,12 @@ impl EntryTxn<'_> {
 
 impl EventBuffer {
     fn add(&mut self, event: EventView<'_>) {
+        debug_assert!(
+            self.events
+                .last()
+                .is_none_or(|last| last.offset.0 + 1 == event.offset.0),
+            "an entry's events have consecutive offsets in each stream"
+        );
         self.events.push(BufferedEvent {
             offset: event.offset,
             time: event.time,
@@ -148,6 +154,12 @@ impl StateTxn for EntryTxn<'_> {
     }
 
     fn emit_batch(&mut self, stream: &str, base: Offset, batch: Bytes) {
+        debug_assert!(
+            self.batches
+                .last()
+                .is_none_or(|(name, last, _)| name.as_str() != stream || *last <= base),
+            "a partition's batches are emitted in offset order"
+        );
         self.batches.push((stream.to_owned(), base, batch));
     }
 

@@ -204,25 +204,33 @@ impl Memory {
         let first = records.first().map_or(0, |record| record.index.0);
         let next = first + records.len() as u64;
         self.waiting.push_back(PendingOperation { first, next });
+        self.debug_check();
     }
 
     /// Removes the records from `from` on, and queues the truncation as pending.
     pub(super) fn accept_truncation(&mut self, from: Index) {
         self.truncate(from);
         self.waiting.push_back(PendingOperation { first: 0, next: 0 });
+        self.debug_check();
     }
 
     /// Removes the records up to `index`, and queues the purge as pending.
     pub(super) fn accept_purge(&mut self, index: Index, term: Term) {
         self.purge(index, term);
         self.waiting.push_back(PendingOperation { first: 0, next: 0 });
+        self.debug_check();
     }
 
     /// Marks the oldest `count` pending operations as durable, and trims the cache. The locations of their records must
     /// already have been recorded.
     pub(super) fn mark_durable(&mut self, count: usize) {
+        debug_assert!(count <= self.waiting.len(), "only pending operations become durable");
         for waiting in self.waiting.drain(..count.min(self.waiting.len())) {
             if waiting.first < waiting.next {
+                debug_assert!(
+                    Some(waiting.next) <= self.next,
+                    "a truncated record never counts as durable"
+                );
                 self.flushed = self.flushed.max(Some(waiting.next - 1));
             }
         }
@@ -231,6 +239,58 @@ impl Memory {
                 Some(record) if self.flushed.is_some_and(|flushed| record.index.0 <= flushed) => self.drop_oldest(),
                 Some(_) | None => break,
             }
+        }
+        self.debug_check();
+    }
+
+    /// Asserts the invariants that hold between operations:
+    ///
+    /// - The purged index is before the end of the log, and counts as durable.
+    /// - The cache is a suffix of the log, and agrees with `terms` and `cache_bytes`.
+    /// - Every term starts at a record of the log.
+    /// - A record that is not durable is cached, and an operation is pending.
+    fn debug_check(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let next = self.next.unwrap_or(0);
+        if let Some((purged, _)) = self.purged {
+            debug_assert!(purged.0 < next, "the log continues after the purged index");
+            debug_assert!(self.flushed >= Some(purged.0), "purged records count as durable");
+        }
+        let first_cached = self.cache.front().map_or(next, |record| record.index.0);
+        debug_assert_eq!(
+            first_cached + self.cache.len() as u64,
+            next,
+            "the cache is a suffix of the log"
+        );
+        debug_assert!(first_cached >= self.first().0, "purged records are not cached");
+        debug_assert_eq!(
+            self.cache.is_empty(),
+            self.cache_bytes == 0,
+            "only an empty cache has size 0"
+        );
+        if let Some(record) = self.cache.back() {
+            debug_assert_eq!(
+                Some((record.index, record.term)),
+                self.last(),
+                "the cache and the terms agree on the last record"
+            );
+        }
+        if let (Some(&(oldest, _)), Some(&(newest, _))) = (self.terms.front(), self.terms.back()) {
+            debug_assert!(
+                self.first().0 <= oldest && newest < next,
+                "every term starts within the log"
+            );
+            let first_unflushed = self.flushed.map_or(0, |flushed| flushed.saturating_add(1)).max(oldest);
+            debug_assert!(
+                first_cached <= first_unflushed,
+                "a record is cached until it is durable"
+            );
+            debug_assert!(
+                first_unflushed >= next || !self.waiting.is_empty(),
+                "a record is pending until it is durable"
+            );
         }
     }
 
@@ -334,6 +394,11 @@ impl Memory {
     /// Sets the offset at which the frames of the last segment end.
     pub(super) fn set_end(&mut self, end: u32) {
         if let Some(segment) = self.segments.back_mut() {
+            debug_assert!(segment.end <= end, "a segment never shrinks");
+            debug_assert!(
+                segment.offsets.last().is_none_or(|last| *last < end),
+                "records start before the end of their segment"
+            );
             segment.end = end;
         }
     }
@@ -347,6 +412,10 @@ impl Memory {
                 segment.offsets.clear();
                 segment.first = index.0;
             }
+            debug_assert!(
+                segment.offsets.last().is_none_or(|last| *last < offset),
+                "offsets increase within a segment"
+            );
             segment.offsets.push(offset);
         }
     }
@@ -368,6 +437,10 @@ impl Memory {
     /// Removes the oldest segments that have no live record after `purged`, and returns their paths. The purge must
     /// already be durable, so that recovery can tell why the segments are missing.
     pub(super) fn drop_purged(&mut self, purged: Index) -> Vec<PathBuf> {
+        debug_assert!(
+            self.purged.is_some_and(|(index, _)| purged <= index),
+            "segments are dropped only after their records are purged"
+        );
         let mut paths = Vec::new();
         while self.segments.len() > 1 {
             let Some(segment) = self.segments.front() else {
