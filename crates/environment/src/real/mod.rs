@@ -72,9 +72,14 @@ impl Clock for RealClock {
     }
 
     fn sleep_until(&self, deadline: Instant) -> BoxFuture<'static, ()> {
-        let at = RealClock::origin() + deadline.0.min(Duration::from_secs(60 * 60 * 24 * 365));
+        let at = RealClock::origin() + representable(deadline, self.now()).0;
         Box::pin(tokio::time::sleep_until(at.into()))
     }
+}
+
+/// Limits a wait to a year, because the OS clock cannot represent every deadline.
+fn representable(deadline: Instant, now: Instant) -> Instant {
+    deadline.min(now + Duration::from_secs(60 * 60 * 24 * 365))
 }
 
 /// Spawns tasks on the given runtime, or on the caller's current runtime if it is `None`.
@@ -124,5 +129,18 @@ impl OsRandom {
         }
         let opened = File::open("/dev/urandom")?;
         Ok(SOURCE.get_or_init(|| opened))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timers_work_after_years_of_uptime() {
+        let now = Instant(Duration::from_secs(100_000_000));
+        let soon = now + Duration::from_secs(1);
+        assert_eq!(representable(soon, now), soon);
+        assert!(representable(Instant(Duration::MAX), now).0 < 2 * now.0);
     }
 }
