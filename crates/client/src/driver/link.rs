@@ -11,6 +11,7 @@ use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use super::Event;
+use super::silence::Silence;
 use crate::limits;
 use crate::wire::frames::{self, FromClient, FromServer, Hello, HelloAnswer};
 use crate::wire::{Code, Problem};
@@ -31,6 +32,7 @@ pub(super) struct Link {
     pub(super) outstanding: usize,
     /// The time of the last response, or of the first request after an idle period.
     pub(super) quiet_since: Instant,
+    pub(super) silence: Silence,
     /// The time of the last progress on a large write.
     written: WriteProgress,
     /// Dropping these senders stops the reader and the writer at their current await points.
@@ -95,6 +97,7 @@ impl Link {
             outstanding: 0,
             quiet_since,
             written,
+            silence: Silence::default(),
             _stop: [stop_reader, stop_writer],
         }
     }
@@ -125,13 +128,14 @@ impl Link {
 
     pub(super) fn record_responses(&mut self, responses: usize, now: Instant) {
         self.outstanding = self.outstanding.saturating_sub(responses);
+        self.silence.record_response(now - self.quiet_since, now);
         self.quiet_since = now;
     }
 
     /// Returns the time at which the connection counts as dead unless a response arrives, or `None` if no request is
     /// outstanding.
     pub(super) fn dead_at(&self) -> Option<Instant> {
-        (self.outstanding > 0).then(|| self.quiet_since.max(self.written.at()) + limits::SILENCE)
+        (self.outstanding > 0).then(|| self.quiet_since.max(self.written.at()) + self.silence.limit)
     }
 }
 

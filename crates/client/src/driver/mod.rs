@@ -7,6 +7,7 @@ mod pending;
 mod renewal;
 mod responses;
 mod sessions;
+mod silence;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -84,6 +85,8 @@ pub(crate) struct Driver {
     hops: u32,
     /// The reason for the most recent failure.
     last_error: String,
+    /// The address of the last connection that was dropped for its silence, and the limit for the next one.
+    last_silent: Option<(String, silence::Silence)>,
 
     sessions: Sessions,
     /// The pending request that opens the client's own session, if any.
@@ -130,6 +133,7 @@ impl Driver {
             failures: 0,
             hops: 0,
             last_error: String::new(),
+            last_silent: None,
             sessions: Sessions::default(),
             opening: None,
             requests: BTreeMap::new(),
@@ -308,7 +312,10 @@ impl Driver {
             self.route = Route::None(now);
             return;
         }
-        let link = Link::start(&self.environment, id, address, established, &self.events_sender);
+        let mut link = Link::start(&self.environment, id, address, established, &self.events_sender);
+        if let Some((_, silence)) = self.last_silent.take_if(|(address, _)| *address == link.address) {
+            link.silence = silence;
+        }
         self.links.insert(id, link);
         self.route = Route::Linked(id);
     }
@@ -396,7 +403,10 @@ impl Driver {
             .map(|(id, _)| *id)
             .collect();
         for id in silent {
-            self.lost(id, format!("no response for {} ms", limits::SILENCE.as_millis()), now);
+            let Some(link) = self.links.get(&id) else { continue };
+            let silence = link.silence;
+            self.last_silent = Some((link.address.clone(), silence.doubled(now, self.options.deadline)));
+            self.lost(id, format!("no response for {} ms", silence.limit.as_millis()), now);
         }
     }
 

@@ -208,7 +208,7 @@ impl Http {
             .exchange_once(address, request, deadline)
             .await
             .map_err(Failed::into_error)?;
-        self.read_whole(address, response, deadline)
+        self.read_whole(address, response, deadline, deadline)
             .await
             .map_err(Failed::into_error)
     }
@@ -244,7 +244,7 @@ impl Http {
             let lines = Lines::new(address.to_owned(), response.into_body());
             return Ok(ResponseStart::Lines(lines));
         }
-        let response = self.read_whole(address, response, deadline).await;
+        let response = self.read_whole(address, response, deadline, deadline).await;
         response.map(ResponseStart::Whole).map_err(Failed::into_error)
     }
 
@@ -397,14 +397,14 @@ impl Http {
             Err(failed) => return self.handle_no_response(request, &address, failed),
         };
         if !response.status().is_success() {
-            let response = self.read_whole(&address, response, until).await;
+            let response = self.read_whole(&address, response, until, until).await;
             return match response.and_then(|response| read_problem(&response)) {
                 Ok(problem) => self.classify_problem(request, &address, problem),
                 Err(failed) => self.handle_no_response(request, &address, failed),
             };
         }
         let success = if whole {
-            match self.read_whole(&address, response, until).await {
+            match self.read_whole(&address, response, until, deadline).await {
                 Ok(response) => Success::Complete(response),
                 Err(failed) => return self.handle_no_response(request, &address, failed),
             }
@@ -435,7 +435,7 @@ impl Http {
                 .exchange(address, stream, &HttpRequest::get("/healthz"), until)
                 .await?;
             if response.status().is_server_error() {
-                read_problem(&self.read_whole(address, response, until).await?)?;
+                read_problem(&self.read_whole(address, response, until, until).await?)?;
             }
             Ok(())
         };
@@ -474,11 +474,13 @@ impl Http {
         }
     }
 
+    /// Reads the body until `until`, and beyond that until `deadline` for as long as data continues to arrive.
     async fn read_whole(
         &self,
         address: &str,
         response: hyper::Response<Incoming>,
         until: Instant,
+        deadline: Instant,
     ) -> Result<HttpResponse, Failed> {
         let failed = |is_late: bool, reason: &str| Failed {
             sent: true,
@@ -486,18 +488,25 @@ impl Http {
             reason: format!("{address}: {reason}"),
         };
         let (head, body) = response.into_parts();
-        let left = until - self.environment.clock.now();
-        let body = Limited::new(body, limits::HTTP_BODY_BYTES_MAX).collect();
-        match environment::timeout(&self.environment, left, body).await {
-            Ok(Ok(body)) => Ok(HttpResponse {
-                address: address.to_owned(),
-                status: head.status.as_u16(),
-                headers: head.headers,
-                body: body.to_bytes(),
-            }),
-            Ok(Err(error)) => Err(failed(false, &format!("the response was interrupted: {error}"))),
-            Err(_) => Err(failed(true, "timed out while reading the response")),
+        let (mut body, mut bytes, mut until) =
+            (Limited::new(body, limits::HTTP_BODY_BYTES_MAX), BytesMut::new(), until);
+        loop {
+            match environment::timeout(&self.environment, until - self.environment.clock.now(), body.frame()).await {
+                Ok(Some(Ok(frame))) => bytes.extend_from_slice(frame.data_ref().unwrap_or(&Bytes::new())),
+                Ok(Some(Err(error))) => return Err(failed(false, &format!("the response was interrupted: {error}"))),
+                Ok(None) => break,
+                Err(_) => return Err(failed(true, "timed out while reading the response")),
+            }
+            until = until
+                .max(self.environment.clock.now() + limits::HTTP_READ_ATTEMPT_MIN)
+                .min(deadline);
         }
+        Ok(HttpResponse {
+            address: address.to_owned(),
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body: bytes.freeze(),
+        })
     }
 
     /// Decides whether a request that failed with `problem` should be retried.
