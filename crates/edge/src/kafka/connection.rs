@@ -220,7 +220,8 @@ impl Connection {
         // Grow the buffer as bytes arrive, instead of trusting the declared length.
         let mut frame = Vec::with_capacity(length.min(INPUT_BYTES)).limit(length);
         let rest = async { while frame.has_remaining_mut() && matches!(input.read_buf(&mut frame).await, Ok(1..)) {} };
-        timeout(environment, limits.frame_time_max, rest)
+        // The limit applies to each MiB, so that a large request can cross a slow link.
+        timeout(environment, limits.frame_time_max * (1 + (length >> 20) as u32), rest)
             .await
             .map_err(|_| ConnectionError::TimedOut("the rest of a request"))?;
         Ok((!frame.has_remaining_mut()).then(|| frame.into_inner().into()))

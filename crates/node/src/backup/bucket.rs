@@ -224,13 +224,15 @@ impl Bucket {
         F: Future<Output = Result<Vec<u8>, Error>>,
     {
         let mut upload = self.run(key, REQUEST_TIMEOUT, self.store.upload(key, bytes)).await?;
+        // The parts grow with the object, and a call waits for up to three of 8,000. This allows about 8 kB/s for them.
+        let limit = LONG_TIMEOUT + Duration::from_secs(bytes / (20 << 20));
         let mut at = 0;
         while at < bytes {
             let chunk = chunk_at(at).await?;
             at += chunk.len() as u64;
-            self.run(key, LONG_TIMEOUT, upload.write(chunk)).await?;
+            self.run(key, limit, upload.write(chunk)).await?;
         }
-        self.run(key, LONG_TIMEOUT, upload.finish()).await
+        self.run(key, limit, upload.finish()).await
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), Error> {

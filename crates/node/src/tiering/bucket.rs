@@ -12,12 +12,18 @@ use store::streams::tiering::BlockRef;
 
 use super::Error;
 
-/// The timeout for the transfer of one block.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout for a request, without the time for its data.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// The rate in bytes per second below which the transfer of a block times out.
+const TRANSFER_RATE_MIN: u64 = 16 << 10;
 /// The timeout of a probe. It is short, because it determines how soon an outage is reported.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of times that an upload writes and reads back a block before it fails.
 const STORE_ATTEMPTS: usize = 3;
+
+fn transfer_timeout(bytes: u64) -> Duration {
+    REQUEST_TIMEOUT + Duration::from_secs(bytes / TRANSFER_RATE_MIN)
+}
 const MARKER_CONTENTS: &[u8] = b"SEAPROB\n";
 
 /// The part of a bucket that belongs to one cluster. No other key can be addressed through it.
@@ -65,7 +71,10 @@ impl Bucket {
             }
             Ok(object)
         };
-        let (object, block) = (self.run(&key, TRANSFER_TIMEOUT, download).await?, block.clone());
+        let (object, block) = (
+            self.run(&key, transfer_timeout(expected), download).await?,
+            block.clone(),
+        );
         let verified = self.work(move || block.matches(&object).then_some(object)).await?;
         verified.ok_or_else(|| Error::Object {
             key,
@@ -79,7 +88,11 @@ impl Bucket {
         loop {
             attempts += 1;
             let result = match self
-                .run(&key, TRANSFER_TIMEOUT, self.store.put(&key, object.clone()))
+                .run(
+                    &key,
+                    transfer_timeout(object.len() as u64),
+                    self.store.put(&key, object.clone()),
+                )
                 .await
             {
                 Ok(()) => self.get(block).await.map(drop),
@@ -93,7 +106,7 @@ impl Bucket {
 
     pub async fn delete(&self, block: &BlockRef) -> Result<(), Error> {
         let key = block.key(self.cluster);
-        self.run(&key, TRANSFER_TIMEOUT, self.store.delete(&key)).await
+        self.run(&key, REQUEST_TIMEOUT, self.store.delete(&key)).await
     }
 
     /// Checks that a block exists and can be decrypted. Reads only its start.

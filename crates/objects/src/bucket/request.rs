@@ -9,8 +9,8 @@ use crate::runtime::timeout;
 
 /// The time that the server has for a response, or for the next bytes of a download.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The rate in bytes per second below which an upload times out.
-const UPLOAD_RATE_MIN: u64 = 32 << 10;
+/// The rate in bytes per second below which an upload times out. Eight concurrent uploads can share a link of 1 Mbit/s.
+const UPLOAD_RATE_MIN: u64 = 8 << 10;
 /// The length at which a message is cut off, since a proxy may respond with a whole web page.
 const MESSAGE_BYTES_MAX: usize = 600;
 

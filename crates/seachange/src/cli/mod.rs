@@ -10,6 +10,7 @@ pub mod exit;
 pub mod home;
 pub mod interrupt;
 pub mod log;
+pub mod long_request;
 pub mod member_names;
 pub mod output;
 pub mod quantity;

@@ -38,11 +38,16 @@ pub(crate) async fn admit_module(api: &Api) -> Result<impl Sized + use<'_>, ApiE
 /// Stores a module in the log. The caller must hold a permit from [`admit_module`].
 pub(crate) async fn store_module(api: &Api, call: Call<Module>) -> Result<Written<ModuleStored>, ApiError> {
     let Module { digest, bytes } = call.input;
+    // Each chunk is a separate commit.
+    let chunks = u32::try_from(bytes.len() / MODULE_CHUNK_BYTES).unwrap_or(u32::MAX);
     let work = PendingWrite {
         bytes: bytes.len(),
         // Retrying is safe, because chunks that are already stored are ignored.
         repeatable: true,
-        time_max: api.limits.request_time_max.saturating_mul(MODULE_TIME_FACTOR),
+        time_max: api
+            .limits
+            .request_time_max
+            .saturating_mul(MODULE_TIME_FACTOR.max(chunks)),
         request: call.request,
     };
     let attempt = || validate_and_store(api, &work, digest, bytes.clone());

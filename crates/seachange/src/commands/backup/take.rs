@@ -1,7 +1,6 @@
 //! `seachange backup --to`: backs up a running cluster as of one log index.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Context;
 use client::wire::SnapshotRecord;
@@ -13,10 +12,8 @@ use store::{durable, streams};
 
 use crate::cli::connection::{ClusterFlags, Probe};
 use crate::cli::exit::CliError;
+use crate::cli::long_request;
 use crate::cli::output::{self, Progress};
-
-/// The timeout for creating the snapshot.
-const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// Copies a snapshot from a node and verifies it.
 ///
@@ -73,11 +70,18 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     let waiting = Progress::new(None, cluster.json);
     waiting.show(0, || "requesting a snapshot".to_owned());
     let at = cluster.serving(environment).await?;
-    let admin = cluster.admin_with_timeout(environment, SNAPSHOT_TIME_MAX)?.at(&at)?;
-    let created = cluster.with_probe(Probe::HasLeader, &at, environment, admin.snapshot());
-    let (address, snapshot) = created.await?;
+    let admin = cluster
+        .admin_with_timeout(environment, long_request::TIMEOUT)?
+        .at(&at)?;
+    let created = cluster.with_probe(
+        Probe::HasLeader,
+        &at,
+        environment,
+        long_request::post(&admin, environment, "/v1/snapshots"),
+    );
+    let snapshot: SnapshotRecord = created.await?;
     waiting.clear();
-    let node = cluster.admin(environment)?.at(address)?;
+    let node = cluster.admin(environment)?.at(&at)?;
     let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();
     let progress = Progress::new(Some(total), cluster.json);
     let mut copied = 0;

@@ -1,12 +1,11 @@
 //! `seachange verify`: checks all data on a node's disk, and compares the members' digests.
 
-use std::time::Duration;
-
 use client::wire::VerifyRecord;
 use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, Probe};
 use crate::cli::exit::CliError;
+use crate::cli::long_request;
 use crate::cli::output;
 
 /// Flags of `verify`.
@@ -22,19 +21,21 @@ pub struct Arguments {
     pub cluster: ClusterFlags,
 }
 
-/// Timeout for the check, which reads all of the node's data.
-const VERIFY_TIME_MAX: Duration = Duration::from_secs(3600);
-
 impl Arguments {
     /// Runs the check and prints the result.
     ///
     /// # Errors
     /// The check found a problem, or the node did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.admin_with_timeout(&environment, VERIFY_TIME_MAX)?;
+        let admin = self.cluster.admin_with_timeout(&environment, long_request::TIMEOUT)?;
         let at = self.cluster.at.first().map_or("", String::as_str);
-        let verified = self.cluster.with_probe(Probe::Alive, at, &environment, admin.verify());
-        let verified = verified.await?;
+        let verified = self.cluster.with_probe(
+            Probe::Alive,
+            at,
+            &environment,
+            long_request::post(&admin, &environment, "/v1/verify"),
+        );
+        let verified: VerifyRecord = verified.await?;
         let problems = verified.troubles.join("; ");
         self.cluster.print(&verified, describe(&verified))?;
         let remedy = "See docs/runbooks/diverged-node.md for how to handle diverged nodes.";
