@@ -17,6 +17,8 @@ const QUERY_AFTER: Duration = Duration::from_secs(5);
 const REVERSE_START_MAX: Duration = Duration::from_secs(10);
 /// Time without any contact after which a cluster is reported.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same for the previous cluster of a takeover, without which the takeover cannot be reverted.
+const PREVIOUS_SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// The reasons why a cluster is expected to copy data from this one.
 #[derive(Debug, Default)]
@@ -90,8 +92,13 @@ impl Contact {
         if report.is_some_and(|report| !is_idle_reader(report)) {
             self.heard_at = now;
         }
-        if now - self.heard_at > SILENCE_MAX {
-            let seconds = SILENCE_MAX.as_secs();
+        let limit = if expectation.takeover.is_some() {
+            PREVIOUS_SILENCE_MAX
+        } else {
+            SILENCE_MAX
+        };
+        if now - self.heard_at > limit {
+            let seconds = limit.as_secs();
             return Some(ProblemKind::MigrationTargetSilent.with(match &expectation.takeover {
                 Some((id, _)) => format!(
                     "cluster {name} has not been heard from for more than {seconds} s, so takeover {id} cannot be \
@@ -245,5 +252,9 @@ mod tests {
         assert_eq!(problem(&predecessor, Some(&["ledger"]), late), None);
         let missing = problem(&predecessor, Some(&["notes"]), late);
         assert_eq!(missing, Some(ProblemKind::RevertUnavailable));
+        assert_eq!(
+            problem(&predecessor, None, late),
+            Some(ProblemKind::MigrationTargetSilent)
+        );
     }
 }
