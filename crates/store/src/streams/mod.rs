@@ -443,27 +443,27 @@ impl Tail {
     }
 
     fn extend_segment(&mut self, disk: &dyn Disk, write: &PendingWrite, unsynced: &mut Unsynced) -> Result<(), Error> {
-        let (path, file, at) = {
-            let mut extent = self.shared_stream.extent.write();
-            let Some(segment) = extent.segments.last_mut() else {
-                return Ok(());
-            };
-            let file = match &segment.file {
-                Some(file) => file.clone(),
-                None => {
-                    let file: Arc<dyn File> = Arc::from(disk.open(&segment.path).map_err(Error::disk(&segment.path))?);
-                    segment.file = Some(file.clone());
-                    file
-                }
-            };
-            (segment.path.clone(), file, segment.bytes)
+        let extent = self.shared_stream.extent.read();
+        let Some((path, file, at)) = extent
+            .segments
+            .last()
+            .map(|last| (last.path.clone(), last.file.clone(), last.bytes))
+        else {
+            return Ok(());
+        };
+        // Readers on the runtime's threads take this lock, so it is not held during I/O.
+        drop(extent);
+        let file: Arc<dyn File> = match file {
+            Some(file) => file,
+            None => Arc::from(disk.open(&path).map_err(Error::disk(&path))?),
         };
         file.write_all_at(&write.bytes, at).map_err(Error::disk(&path))?;
-        unsynced.files.insert(path, self.stays_open.then_some(file));
+        let file = self.stays_open.then_some(file);
+        unsynced.files.insert(path, file.clone());
         let mut extent = self.shared_stream.extent.write();
         extent.end = write.next;
         if let Some(segment) = extent.segments.last_mut() {
-            segment.file.take_if(|_| !self.stays_open);
+            segment.file = file;
             segment.bytes += write.bytes.len() as u64;
             for (base, position, time) in &write.batches {
                 segment.index.record(*base, *position, segment.last);
