@@ -28,7 +28,7 @@ pub fn serve(
     environment: Environment,
     listener: Box<dyn Listener>,
     auth: &AuthOptions,
-    reason: impl Fn() -> String + Send + Sync + 'static,
+    reason: impl Fn() -> (HealthCode, String) + Send + Sync + 'static,
 ) -> EdgeHandle {
     let server = Server::new(environment, Limits::default(), auth, String::new());
     let handle = server.handle(listener.local_addr());
@@ -51,12 +51,12 @@ pub fn serve(
 
 struct Starting {
     server: Arc<Server>,
-    reason: Box<dyn Fn() -> String + Send + Sync>,
+    reason: Box<dyn Fn() -> (HealthCode, String) + Send + Sync>,
 }
 
 impl Starting {
     fn unavailable(&self) -> ApiError {
-        let detail = format!("the request had no effect, because {}", (self.reason)());
+        let detail = format!("the request had no effect, because {}", (self.reason)().1);
         ApiError::new(Code::Unavailable, detail)
     }
 }
@@ -75,12 +75,13 @@ impl Backend for Starting {
 }
 
 async fn not_ready(State(starting): State<Arc<Starting>>) -> Response {
+    let (code, reason) = (starting.reason)();
     let health = Health {
         ok: false,
-        reason: Some((starting.reason)()),
+        reason: Some(reason),
         leader: Some(false),
     };
-    let readiness = Readiness::new(health, Some(HealthCode::MemberNotReady));
+    let readiness = Readiness::new(health, Some(code));
     (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(readiness)).into_response()
 }
 

@@ -10,6 +10,7 @@ use machine::{
 use crate::peer::empty_node::EmptyNode;
 use crate::peer::frames::{self, Hello, Welcome};
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed};
+use crate::peer::report::{Report, ReportRequest};
 
 /// Decodes the bytes as a frame, and as the body of each kind of frame.
 ///
@@ -37,6 +38,8 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<Forwarded<Decision>>(bytes);
     round_trip::<Offer>(bytes);
     round_trip::<LogEnd>(bytes);
+    round_trip::<Report>(bytes);
+    round_trip::<ReportRequest>(bytes);
     round_trip::<store::snapshot::Header>(bytes);
 }
 

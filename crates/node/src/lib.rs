@@ -13,7 +13,7 @@
 //! | `storage` | Checkpoints, snapshots and repair |
 //! | `raft` | Replication and elections |
 //! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
-//! | `apps`, `backup`, `calls`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
+//! | `apps`, `backup`, `calls`, `health`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables`, `tiering` | Each feature's tasks |
 //! | `service` | The interfaces that the node serves |
 //! | `tasks` | Starts each task with its dependencies |
 //! | `lifecycle` | Startup, shutdown and restore |
@@ -27,6 +27,7 @@ pub mod backup;
 pub mod calls;
 #[doc(hidden)]
 pub mod decoders;
+mod health;
 mod kafka;
 mod lifecycle;
 pub mod limits;
@@ -49,10 +50,10 @@ mod tasks;
 pub mod tiering;
 
 pub use apps::module_cache::MODULE_CACHE_DIRECTORY;
-pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError};
+pub use lifecycle::node::{Config, FoundingCheck, FoundingRefusal, Node, ReportWait, StartError, Wait};
 pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
 pub use lifecycle::supervision::task_group;
-pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover};
+pub use members::recovery::{PlannedLog, Recovery, RecoveryError, Survivor, collect, recover, salvage};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
 pub use state::buffer_limits::BufferLimits;

@@ -27,13 +27,15 @@ pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(5);
 pub const PEER_RENEWAL: Duration = Duration::from_millis(20);
 /// Delay before a second, parallel connection attempt. The OS retransmits a lost SYN only after one second.
 pub const PEER_CONNECT_RETRY: Duration = Duration::from_millis(200);
-/// Time that a follower may take to sync entries before its connection is reestablished.
+/// Initial time that a follower may take to sync entries before its connection is reestablished.
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that saving a Raft vote waits for earlier log writes. If the wait times out, the node stops.
+/// Maximum time that Raft waits for one disk operation. If the wait times out, the node stops.
 pub const LOG_STALL_MAX: Duration = Duration::from_secs(30);
 /// Timeout for peer calls other than Raft's.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Timeout for an entry that a node proposes through the leader. It allows for several slow syncs.
+pub const PEER_PROPOSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a command that is forwarded to the leader. The timeout is long because the original caller has its own
 /// timeout.
 pub const PEER_SUBMIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -63,6 +65,8 @@ pub const ENTRY_PACK_BYTES: usize = 1 << 20;
 pub const APPEND_ENTRIES_MAX: u64 = 512;
 /// Maximum size of the entries in one read from the log.
 pub const APPEND_BYTES_MAX: usize = 4 << 20;
+/// Maximum size of the entries in one append request, unless it has only one. Each response is proof of progress.
+pub const APPEND_REQUEST_BYTES: usize = 512 << 10;
 /// Maximum interval between two append requests at which a stream counts as busy. Only a busy stream is delayed.
 pub const APPEND_BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum delay of a new commit index, and of the entries for a follower that the quorum does not need.
@@ -246,9 +250,9 @@ pub const SNAPSHOTS_RETAINED: usize = 2;
 pub const SNAPSHOTS_IN_USE_MAX: usize = 2;
 /// Size of a snapshot or segment chunk, which is sent in one frame.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// Timeout for a peer to create a snapshot for this node.
+/// Time after which a request for a snapshot is repeated. The peer continues to create it meanwhile.
 pub const SNAPSHOT_CREATE_TIMEOUT: Duration = Duration::from_secs(300);
-/// Timeout for a peer to send one snapshot chunk.
+/// Time for which a peer may send no part of a requested snapshot chunk.
 pub const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before a rebuilding node contacts the other members again.
 pub const REBUILD_RETRY: Duration = Duration::from_secs(1);
@@ -285,3 +289,7 @@ pub const COPY_PAGE_ENTRIES: u64 = 4096;
 pub const COPY_IDLE: Duration = Duration::from_secs(30);
 /// Minimum interval between a node's readiness reports for a planned TLS change.
 pub const SECURITY_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of terms whose first committed entry a node remembers.
+pub const TERMS_RETAINED: usize = 1024;
+/// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
+pub const SKIPPED_TERMS: u64 = 1000;

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const LOG_SEGMENT_BYTES: u32 = 16 << 20;
 /// The smallest configurable log segment size.
 pub const LOG_SEGMENT_BYTES_MIN: u32 = 4 << 10;
+/// The smallest log segment that the settings of any release allow.
+pub const LOG_SEGMENT_BYTES_RELEASED_MIN: u32 = 8 << 20;
 /// The largest configurable log segment size. Offsets within a segment are 32 bits wide.
 pub const LOG_SEGMENT_BYTES_MAX: u32 = 1 << 30;
 /// The default size of the log's in-memory cache of recent records.

@@ -63,7 +63,8 @@ fn severity(code: HealthCode) -> HealthSeverity {
             Critical
         }
         C::DuplicateNode | C::OwnershipUnresolved | C::SuccessorUnavailable | C::CutoverIncomplete => Critical,
-        C::SplitBrain => Critical,
+        C::SplitBrain | C::MemberStalled | C::CommitsStalled | C::HistoryConflict => Critical,
+        C::ReplicationStalled | C::EvidenceMissing => Warning,
         C::ClusterPaused | C::BackupLagging | C::BackupGap | C::TieringFailing => Warning,
         C::KafkaLimitReached | C::CallsFailed | C::CallsDelayed | C::TaskFailing => Warning,
         C::BackupRetrying => Info,
@@ -85,6 +86,7 @@ fn severity(code: HealthCode) -> HealthSeverity {
 
 const CUTOVER_REMEDY: &str = "check that both clusters are running and can reach each other; if neither serves, run `seachange migrate \
      switch --from OTHER` at the cluster that should serve";
+const STALL_REMEDY: &str = "check the disks and the network, and see docs/runbooks/slow-node.md";
 const UNREADABLE_REMEDY: &str = "see the rows with `seachange app convert APP`, then repair them and run `seachange app convert APP --resume` \
      (level 4), or finalize a version that can convert them";
 
@@ -132,6 +134,8 @@ fn remedy(code: HealthCode) -> &'static str {
         C::CallsDelayed => "see `seachange call list`, and the section on monitoring in docs/guides/calls.md",
         C::TaskFailing => "report the panic in the node's log; if it repeats on the leader, transfer the leadership",
         C::RowsUnreadable => UNREADABLE_REMEDY,
+        C::MemberStalled | C::CommitsStalled | C::ReplicationStalled | C::EvidenceMissing => STALL_REMEDY,
+        C::HistoryConflict => "keep all data directories, and see docs/runbooks/conflicting-histories.md",
         C::TimersUncounted => "try again",
         C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
         C::TimersFailed => {

@@ -21,9 +21,10 @@ pub(super) fn problems(
     overview: &ClusterOverview,
     metrics: &[MemberMetrics],
 ) -> Vec<HealthFinding> {
-    let reported = reported_problems(observations);
+    let mut reported = reported_problems(observations);
     let mut findings = Vec::new();
     if overview.leader.is_none() {
+        reported.retain(|_, code| !matches!(code, HealthCode::CommitsStalled | HealthCode::ReplicationStalled));
         let cause = "no leader with a quorum is known";
         findings.push(HealthFinding::new(HealthCode::NoLeader, cause));
     }
@@ -36,13 +37,15 @@ pub(super) fn problems(
             || (overview.leader.is_none() && observed.readiness.as_ref().is_some_and(lacks_only_leader));
         let metrics = metrics.get(position);
         let problems = [
-            availability(member, overview, metrics, is_explained),
+            conflict(member, observed.readiness.as_ref())
+                .or_else(|| availability(member, overview, metrics, is_explained)),
             disk_full(member, overview),
             clock_skew(member, metrics),
         ];
         let problems = problems.into_iter().flatten();
         findings.extend(problems.map(|finding| finding.on_node(member.node, &member.name)));
     }
+    findings.extend(full_quorum(overview));
     if overview.elections > ELECTIONS_MAX {
         let cause = format!("{} elections in the last ten minutes", overview.elections);
         findings.push(HealthFinding::new(HealthCode::FrequentElections, cause));
@@ -92,6 +95,17 @@ fn lacks_only_leader(readiness: &Readiness, is_drained: bool) -> bool {
     }
 }
 
+/// Reports a member that has stopped serving to protect its history. It responds only to readiness checks.
+fn conflict(member: &MemberHealth, readiness: Option<&Readiness>) -> Option<HealthFinding> {
+    let readiness = readiness.filter(|readiness| readiness.code == Some(HealthCode::HistoryConflict))?;
+    let cause = format!(
+        "node {} has stopped serving: {}",
+        member.name,
+        readiness.health.reason.as_ref()?
+    );
+    Some(HealthFinding::new(HealthCode::HistoryConflict, cause))
+}
+
 /// Returns the first reason why a member does not serve.
 fn availability(
     member: &MemberHealth,
@@ -119,6 +133,23 @@ fn availability(
         (HealthCode::MemberNotReady, format!("is not ready: {reason}"))
     };
     Some(HealthFinding::new(code, format!("node {} {condition}", member.name)))
+}
+
+/// Reports that the followers' disks block commands. A full leader has its own finding.
+fn full_quorum(overview: &ClusterOverview) -> Option<HealthFinding> {
+    let leader = overview.members.iter().find(|it| Some(it.node) == overview.leader)?;
+    let full = overview
+        .members
+        .iter()
+        .filter(|it| it.voter && it.refuses.is_some())
+        .count() as u64;
+    let is_blocked = leader.refuses.is_none() && full > overview.may_fail?;
+    is_blocked.then(|| {
+        HealthFinding::new(
+            HealthCode::DiskFull,
+            "commands are failing, because no quorum of the voters has disk space",
+        )
+    })
 }
 
 fn disk_full(member: &MemberHealth, overview: &ClusterOverview) -> Option<HealthFinding> {

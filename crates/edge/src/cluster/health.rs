@@ -130,6 +130,11 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::CallsFailed => HealthCode::CallsFailed,
         ProblemKind::CallsDelayed => HealthCode::CallsDelayed,
         ProblemKind::TaskFailing => HealthCode::TaskFailing,
+        ProblemKind::MemberStalled => HealthCode::MemberStalled,
+        ProblemKind::CommitsStalled => HealthCode::CommitsStalled,
+        ProblemKind::ReplicationStalled => HealthCode::ReplicationStalled,
+        ProblemKind::HistoryConflict => HealthCode::HistoryConflict,
+        ProblemKind::EvidenceMissing => HealthCode::EvidenceMissing,
     }
 }
 

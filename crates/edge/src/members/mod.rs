@@ -134,7 +134,13 @@ pub(super) async fn update(
             ));
         }
     };
-    let (_, catalog) = api.fresh_catalog().await?;
+    let catalog = match api.fresh_catalog().await {
+        // A transfer is the remedy for a leader that cannot catch up.
+        Err(_) if what == MemberUpdate::Lead && api.cluster.status().role == machine::Role::Leader => {
+            api.cluster.catalog()
+        }
+        fresh => fresh?.1,
+    };
     let nodes = resolve_names(&catalog, &[member])?;
     let Some(node) = nodes.first().copied() else {
         return Err(ApiError::malformed("specify a member; the request had no effect"));

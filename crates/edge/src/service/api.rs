@@ -315,16 +315,17 @@ impl Api {
     /// Returns `unavailable` if this node is still catching up.
     pub(crate) async fn fresh_catalog(&self) -> Result<(Index, Arc<Catalog>), ApiError> {
         let fresh = async {
-            while let Err(ReadError::Unconfirmed(_)) = self.cluster.fresh().await {
-                self.environment.sleep(limits::REROUTE_PAUSE).await;
+            loop {
+                match self.cluster.fresh().await {
+                    Err(ReadError::Unconfirmed(_)) => self.environment.sleep(limits::REROUTE_PAUSE).await,
+                    result => return result.is_ok(),
+                }
                 self.cluster.leader_known(None).await;
             }
         };
         // The node stays parked for a moment after it has loaded the code, so check before and after the wait.
         let was_loading = self.cluster.is_loading_code();
-        let is_late = timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh)
-            .await
-            .is_err();
+        let is_late = timeout(&self.environment, limits::CATALOG_TIME_MAX, fresh).await != Ok(true);
         let is_loading = was_loading || self.cluster.is_loading_code();
         // Read the status first, so that the catalog is never older than the returned index.
         let status = self.cluster.status();

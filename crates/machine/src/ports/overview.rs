@@ -144,6 +144,16 @@ pub enum ProblemKind {
     CallsDelayed,
     /// A background task of a node has recently panicked.
     TaskFailing,
+    /// A node's log writes or its applier make no progress.
+    MemberStalled,
+    /// The leader has work, but commits nothing.
+    CommitsStalled,
+    /// A member receives nothing from a running leader.
+    ReplicationStalled,
+    /// Two members have committed different entries.
+    HistoryConflict,
+    /// An essential task has not completed a round recently.
+    EvidenceMissing,
 }
 
 /// An action that the leader will take on its own initiative, but is still waiting to take.
@@ -245,6 +255,9 @@ pub enum NotReady {
     /// The node's data differs from that of other members.
     #[error("{0}")]
     Diverged(String),
+    /// The node is stuck on work that another voter has completed.
+    #[error("{0}")]
+    Stalled(String),
     /// The node is due to become a voter.
     #[error("{0}")]
     NotVoter(String),

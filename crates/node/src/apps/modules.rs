@@ -21,6 +21,7 @@ use crate::storage::maintenance::Maintenance;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
+const UNLOAD_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Interval between deletions of unused modules from the cache. The first one is delayed too, because a node that has
 /// just started needs further modules as it replays its log.
@@ -123,7 +124,10 @@ impl ModuleLoader {
         }
         // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
         // cannot be freed after an entry has checked that the code is ready and before the entry calls it.
-        let shared = self.shared.read();
+        // The applier holds the lock while its disk hangs, so a failed attempt is left to the next round.
+        let Some(shared) = self.shared.try_read_for(UNLOAD_LOCK_TIMEOUT) else {
+            return;
+        };
         for key in unused(shared.machine.catalog(), results) {
             let (code, application, number, ..) = &key;
             self.registry.forget(code);

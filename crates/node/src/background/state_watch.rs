@@ -8,6 +8,7 @@ use machine::{Catalog, Index};
 
 use crate::limits::EXECUTOR_INTERVAL;
 use crate::state::applied_state::AppliedState;
+use crate::state::rounds::Round;
 
 /// One task's subscription to the applied state. Each clone tracks separately which changes it has seen.
 #[derive(Clone)]
@@ -16,6 +17,7 @@ pub struct StateWatch {
     pub state: Arc<AppliedState>,
     /// The value of `state.changed` when the last wait ended.
     seen: Index,
+    round: Option<Arc<Round>>,
 }
 
 impl StateWatch {
@@ -24,6 +26,18 @@ impl StateWatch {
             environment,
             state,
             seen: Index::default(),
+            round: None,
+        }
+    }
+
+    /// Makes health depend on the rounds of `task` until this watch is dropped. A round ends when the task waits for the next.
+    pub fn report_rounds(&mut self, task: &'static str) {
+        self.round = Some(self.state.rounds.register(task, self.now()));
+    }
+
+    fn complete_round(&self) {
+        if let Some(round) = &self.round {
+            round.complete(self.now());
         }
     }
 
@@ -34,6 +48,7 @@ impl StateWatch {
 
     /// Like [`StateWatch::changed`], but waits for at most `limit`.
     pub async fn changed_within(&mut self, limit: Duration) -> bool {
+        self.complete_round();
         let (counter, seen) = (&self.state.changed, self.seen);
         let changed = counter.until(|| counter.get() != seen);
         let sleep = self.environment.sleep(limit);
@@ -51,6 +66,7 @@ impl StateWatch {
 
     /// Sleeps for `duration`, regardless of changes. Returns false if the node is stopping.
     pub async fn pause(&self, duration: Duration) -> bool {
+        self.complete_round();
         timeout(&self.environment, duration, self.state.stop.closed())
             .await
             .is_err()

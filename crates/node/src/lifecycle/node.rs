@@ -30,7 +30,21 @@ use crate::streams::retention::Retention;
 pub type FoundingCheck = Arc<dyn Fn() -> BoxFuture<'static, Result<(), FoundingRefusal>> + Send + Sync>;
 
 /// A function that receives the reason why a starting node waits.
-pub type ReportWait = Arc<dyn Fn(&str) + Send + Sync>;
+pub type ReportWait = Arc<dyn Fn(Wait) + Send + Sync>;
+
+/// The reason why a starting node does not serve yet.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Wait {
+    /// The node is empty, and can neither join nor found a cluster yet.
+    #[error("{0}")]
+    Cluster(String),
+    /// The node is damaged, and the other members cannot repair it yet.
+    #[error("{0}")]
+    Repair(String),
+    /// The node has committed entries that the cluster lacks. Only an operator can end this wait.
+    #[error("{0}")]
+    Conflict(String),
+}
 
 /// The reason why a [`FoundingCheck`] did not pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +109,12 @@ pub struct Config {
 }
 
 impl Config {
+    pub(super) fn report(&self, wait: Wait) {
+        if let Some(report_wait) = &self.report_wait {
+            report_wait(wait);
+        }
+    }
+
     /// Returns the entry with which the node registers itself.
     pub(super) fn registration(&self, nonce: u64) -> RegisterNode {
         RegisterNode {
@@ -120,12 +140,9 @@ pub enum StartError {
     /// The directory holds a copy that was made for replay.
     #[error("{0}")]
     ReplayCopy(String),
-    /// The directory has an identity but no log.
+    /// The log is damaged or missing, and cannot be repaired automatically.
     #[error("{0}")]
-    LogMissing(String),
-    /// The log ends before the last entry that the state has applied.
-    #[error("{0}")]
-    LogTruncated(String),
+    LogDamaged(String),
     /// The directory has a log but no identity.
     #[error("{0}")]
     IdentityMissing(String),

@@ -5,12 +5,18 @@ use tracing::{info, warn};
 
 use crate::background::StateWatch;
 use crate::raft::Group;
-use crate::state::lifecycle::Lifecycle;
+use crate::storage::maintenance::Maintenance;
 
 /// Keeps the members' addresses in the local metadata up to date. Also re-enables voting once this node has recovered
-/// all entries that it had acknowledged.
-pub async fn run(mut watch: StateWatch, lifecycle: Lifecycle, group: Group, log: Log) {
+/// all entries that it had acknowledged. Blocks on disk I/O.
+pub async fn run(mut watch: StateWatch, maintenance: Maintenance, group: Group, log: Log) {
+    watch.report_rounds("local metadata");
+    let lifecycle = maintenance.lifecycle();
     loop {
+        let (committed, _) = log.read_committed().unwrap_or_default();
+        if let Err(error) = maintenance.terms().update(&log, committed) {
+            warn!(%error, "cannot save the history of terms");
+        }
         let catalog = watch.catalog();
         let members = catalog.voters.union(&catalog.learners);
         let peers = members

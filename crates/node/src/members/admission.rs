@@ -32,6 +32,7 @@ pub struct MembershipReconciler {
 
 impl MembershipReconciler {
     pub async fn run(mut self) {
+        self.watch.report_rounds("membership");
         while self.watch.changed().await {
             let view = self.group.view();
             let now = self.watch.now();

@@ -1,18 +1,19 @@
 //! Polls the other members' clocks. Every node does this, so that a new leader already knows the time. A node logs a
-//! warning if its own clock is skewed. The round-trip times also measure the latency between members.
+//! warning if its own clock is skewed. The round-trip times also measure the latency between members, and the
+//! responses contain the members' progress reports.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use machine::NodeId;
-use machine::log::codec::Codec;
 use tracing::{info, warn};
 
 use crate::background::StateWatch;
-use crate::limits::{CLOCK_CALL_TIMEOUT, CLOCK_INTERVAL, CLOCK_SKEW_MAX};
+use crate::health::Vitals;
+use crate::limits::{CLOCK_INTERVAL, CLOCK_SKEW_MAX};
 use crate::metrics::Metrics;
-use crate::peer::frames::Kind;
 use crate::peer::latency::Latencies;
+use crate::peer::report::ReportRequest;
 use crate::raft::Group;
 use crate::state::clocks::Clocks;
 
@@ -21,11 +22,13 @@ pub struct ClockPoller {
     pub watch: StateWatch,
     pub group: Group,
     pub clocks: Clocks,
+    pub vitals: Arc<Vitals>,
     pub metrics: Arc<Metrics>,
 }
 
 impl ClockPoller {
-    pub async fn run(self) {
+    pub async fn run(mut self) {
+        self.watch.report_rounds("member polls");
         let mut latencies = Latencies::default();
         let (mut was_skewed, mut was_ahead) = (false, false);
         loop {
@@ -50,10 +53,8 @@ impl ClockPoller {
     /// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
     async fn poll_clock(&self, node: NodeId) -> Option<(NodeId, Duration)> {
         let started = self.watch.now();
-        let caller = self.group.caller(node);
-        let response = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
+        let (wall_ms, _) = self.vitals.poll(node, ReportRequest::default(), started).await?;
         let took = self.watch.now() - started;
-        let wall_ms = u64::from_bytes(&response).ok()?;
         // Assume that the response took half of the round trip.
         let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
         self.clocks.record(node, wall_ms.saturating_add(one_way_ms));

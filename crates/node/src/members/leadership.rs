@@ -39,6 +39,7 @@ pub struct LeadershipMonitor {
 
 impl LeadershipMonitor {
     pub async fn run(mut self) {
+        self.watch.report_rounds("leadership");
         let mut tenure: Option<Tenure> = None;
         while self.watch.changed().await {
             if !self.group.is_leader() {

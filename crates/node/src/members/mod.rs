@@ -11,6 +11,7 @@ pub(crate) mod duplicate_detection;
 pub(crate) mod fitness;
 pub(crate) mod fitness_task;
 pub(crate) mod followers;
+pub(crate) mod former_ids;
 pub(crate) mod leadership;
 pub(crate) mod level_hold;
 pub(crate) mod probes;

@@ -5,8 +5,10 @@ pub mod caller;
 pub mod empty_node;
 pub mod frames;
 pub mod handshake;
+pub mod idle;
 pub(crate) mod latency;
 pub mod messages;
+pub mod report;
 pub mod seed;
 pub mod startup_listener;
 

@@ -112,7 +112,9 @@ impl Applier {
         let queue = self.queue.clone();
         loop {
             let mut may_delay = false;
-            let end = if checkpoints.running && self.shared.read().state.dirty_bytes() >= self.dirty_bytes_max {
+            let is_full = checkpoints.running && self.shared.read().state.dirty_bytes() >= self.dirty_bytes_max;
+            self.applied_state.activity.set_awaits_checkpoint(is_full);
+            let end = if is_full {
                 // The disk is slower than the writes. Applying more entries would use memory without a limit.
                 self.handle_message(messages.recv().await, &mut checkpoints).await
             } else {
@@ -161,6 +163,11 @@ impl Applier {
             Err(reason) => return Some(End::Halted(reason)),
         };
         loop {
+            if let Err(error) = self.log.write_committed() {
+                return Some(End::Halted(format!(
+                    "the commit position could not be written: {error}"
+                )));
+            }
             let started = self.environment.clock.now();
             let applied = self.apply_some(&mut rest);
             checkpoints.applying += self.environment.clock.now() - started;
@@ -315,6 +322,12 @@ impl Applier {
             // After a restart from an older saved position, Raft delivers some entries again.
             return Ok(Applied::Unknown(format!("entry {index} was already applied")));
         }
+        debug_assert!(index <= self.flushed.get(), "an entry is durable before it is applied");
+        debug_assert!(
+            self.log.term_at(index).is_none_or(|stored| stored == term),
+            "a committed entry is never replaced"
+        );
+        self.applied_state.activity.begin_entry(index);
         if let CommittedPayload::Machine(payload) = &committed.payload {
             self.applied_bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
         }
@@ -424,6 +437,7 @@ impl Applier {
                 });
                 checkpoints.running = false;
                 checkpoints.last = self.environment.clock.now();
+                self.applied_state.activity.end_checkpoint(checkpoints.last);
             }
             ApplierMessage::Checkpointed(Err(error)) => return Some(End::Halted(error.to_string())),
             ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
@@ -508,6 +522,9 @@ impl Applier {
             checkpoints.requests.in_progress = std::mem::take(&mut checkpoints.requests.waiting);
         }
         checkpoints.running = true;
+        self.applied_state
+            .activity
+            .begin_checkpoint(self.environment.clock.now());
         checkpoints.applying = Duration::ZERO;
         checkpoints.trimmed = self.streams.trimmed();
         let (messages, metrics) = (checkpoints.sender.clone(), self.metrics.clone());

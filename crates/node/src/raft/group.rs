@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use environment::metrics::Counter;
 use futures::FutureExt;
+use futures::future::{Either, select};
 use machine::{Index, NodeId, Role, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::impls::{BasicNode, ProgressResponder};
 use openraft::raft::ClientWriteResult;
 use openraft::{ChangeMembers, Instant, Precondition, Raft, ReadPolicy, ServerState, SnapshotPolicy};
-use store::log::{Log, Record};
+use store::log::Record;
 
 use super::codec;
+use super::core_wait::CoreWait;
 use super::log_store::LogStore;
 use super::network::NetworkFactory;
 use super::pacing::LogPositions;
@@ -25,6 +28,7 @@ use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTB
 use crate::metrics::Metrics;
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers};
+use crate::state::lifecycle::Lifecycle;
 use crate::state::progress::Progress;
 use crate::storage::replay_retention::ReplayRetention;
 
@@ -34,8 +38,8 @@ pub(super) type Handle = Raft<Types, StateMachine>;
 pub struct GroupParts {
     /// The addresses of the other members.
     pub peers: Peers,
-    /// The local log.
-    pub log: Log,
+    /// Receives reports of damage to the log.
+    pub lifecycle: Lifecycle,
     /// Advanced as the log becomes durable.
     pub flushed: Arc<Progress>,
     /// The queue to the applier.
@@ -58,6 +62,10 @@ pub struct Group {
     raft: Handle,
     callers: Callers,
     positions: Arc<LogPositions>,
+    core_wait: Arc<CoreWait>,
+    /// A counter that ends the waits for all earlier proposals when it advances.
+    abandoned: Arc<Progress>,
+    heartbeats: Arc<Counter>,
 }
 
 /// The reason that the Raft group could not be started.
@@ -86,7 +94,14 @@ pub enum GroupError {
 }
 
 /// A proposed entry whose outcome is pending.
-pub struct Proposal(openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>);
+pub struct Proposal {
+    completed: Completion,
+    abandoned: Arc<Progress>,
+    /// The value of `abandoned` when the entry was proposed.
+    generation: Index,
+}
+
+type Completion = openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>;
 
 /// A subscription to changes of the role, the leader and the membership.
 pub struct Watch(openraft::type_config::alias::WatchReceiverOf<Types, openraft::metrics::RaftServerMetrics<Types>>);
@@ -160,7 +175,9 @@ impl Group {
             max_in_snapshot_log_to_keep: parts.log_keep_entries,
             purge_batch_size: LOG_PURGE_ENTRIES_MIN,
             enable_elect: parts.campaigns,
-            quorum_loss_probe_interval: Some(2 * ELECTION_MS_MAX + HEARTBEAT_MS),
+            // A leader without a quorum stays silent for a follower's lease and election timeout. The third part allows for a
+            // heartbeat that was still queued behind an unanswered one.
+            quorum_loss_probe_interval: Some(3 * ELECTION_MS_MAX + HEARTBEAT_MS),
             backoff: Some("50ms".to_owned()),
             ..openraft::Config::default()
         };
@@ -176,15 +193,24 @@ impl Group {
             membership,
             snapshot_store: parts.retained.snapshot_store().clone(),
         };
-        let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.peers.metrics().clone());
+        let store = LogStore::new(
+            parts.peers.environment().clone(),
+            parts.lifecycle,
+            parts.flushed,
+            parts.retained,
+            parts.peers.metrics().clone(),
+        );
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
-        let positions = store.positions.clone();
-        let network = NetworkFactory(callers.clone(), positions.clone());
+        let (positions, core_wait) = (store.positions.clone(), store.core_wait.clone());
+        let network = NetworkFactory(callers.clone(), positions.clone(), core_wait.clone());
         let raft = Raft::new(node, config, network, store, machine).await;
         Ok(Group {
             raft: raft.map_err(start_error)?,
             callers,
             positions,
+            core_wait,
+            abandoned: Arc::default(),
+            heartbeats: Arc::default(),
         })
     }
 
@@ -220,12 +246,14 @@ impl Group {
 
     /// Returns whether this node believes that it is the leader.
     pub fn is_leader(&self) -> bool {
-        self.raft.is_leader()
+        self.raft.is_leader() && self.core_wait.leader().is_none()
     }
 
     /// Returns the leader that this node knows of.
     pub fn leader(&self) -> Option<NodeId> {
-        self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
+        self.core_wait
+            .leader()
+            .or_else(|| self.raft.server_metrics().borrow_watched().current_leader.map(NodeId))
     }
 
     /// Returns the leader, unless it is this node.
@@ -250,12 +278,13 @@ impl Group {
     /// # Errors
     /// Fails if Raft has stopped.
     pub async fn propose(&self, payload: Bytes) -> Result<Proposal, GroupError> {
+        self.require_not_deposed()?;
         let (responder, completed) = ProgressResponder::complete_only();
         self.raft
             .client_write_ff(Payload(payload), Some(responder))
             .await
             .map_err(refused)?;
-        Ok(Proposal(completed))
+        Ok(self.proposal(completed))
     }
 
     /// Like [`Group::propose`], but only if this node is the leader in the given term. Entries proposed in one term are
@@ -265,6 +294,7 @@ impl Group {
     /// # Errors
     /// Fails if Raft has stopped.
     pub async fn propose_in(&self, term: Term, payload: Bytes) -> Result<Proposal, GroupError> {
+        self.require_not_deposed()?;
         let (responder, completed) = ProgressResponder::complete_only();
         self.raft
             .write(Payload(payload))
@@ -272,12 +302,64 @@ impl Group {
             .with_leader(term.0)
             .await
             .map_err(refused)?;
-        Ok(Proposal(completed))
+        Ok(self.proposal(completed))
+    }
+
+    fn proposal(&self, completed: Completion) -> Proposal {
+        Proposal {
+            completed,
+            abandoned: self.abandoned.clone(),
+            generation: self.abandoned.get(),
+        }
+    }
+
+    /// Fails if the core is blocked and another node leads, because the core would not respond.
+    fn require_not_deposed(&self) -> Result<(), GroupError> {
+        self.core_wait.leader().map_or(Ok(()), |_| Err(GroupError::NotLeader))
+    }
+
+    /// Reports an unknown outcome for every pending proposal, so that the clients retry at the new leader.
+    pub fn abandon_proposals(&self) {
+        self.abandoned.advance(self.abandoned.get().next());
+    }
+
+    /// Returns whether the Raft core is waiting for the disk.
+    pub fn is_blocked(&self) -> bool {
+        self.core_wait.is_blocked()
+    }
+
+    pub(super) fn allows_pre_votes(&self) -> bool {
+        self.core_wait.allows_pre_votes(self.metrics().clock.now())
+    }
+
+    pub(super) fn record_heartbeat(&self, vote: Vote) {
+        if vote.leader_id.term >= self.vote().leader_id.term {
+            self.heartbeats.increment();
+            self.core_wait
+                .record_heartbeat(NodeId(vote.leader_id.voted_for), self.metrics().clock.now());
+        }
+    }
+
+    /// Returns the number of heartbeats that this node has received.
+    pub fn heartbeats(&self) -> u64 {
+        self.heartbeats.get()
+    }
+
+    /// Returns the voter sets, each of which must provide a majority. A joint configuration has two.
+    pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
+        let config = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let sets = config.membership().get_joint_config().iter();
+        sets.map(|voters| voters.iter().copied().map(NodeId).collect())
+            .collect()
     }
 
     /// Returns the current term if this node believes that it is the leader.
     pub fn leader_term(&self) -> Option<Term> {
-        self.raft.as_leader().ok().map(|leader| Term(leader.term()))
+        self.raft
+            .as_leader()
+            .ok()
+            .filter(|_| self.core_wait.leader().is_none())
+            .map(|leader| Term(leader.term()))
     }
 
     /// Returns the index that a linearizable read must wait for, after confirming leadership with a quorum.
@@ -285,6 +367,7 @@ impl Group {
     /// # Errors
     /// Fails if this node is not the leader or cannot confirm that it is.
     pub async fn read_index(&self) -> Result<Index, GroupError> {
+        self.require_not_deposed()?;
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(to_index(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(GroupError::NotLeader),
@@ -304,7 +387,9 @@ impl Group {
     /// Returns this node's current view of the group.
     pub fn view(&self) -> View {
         let metrics = self.raft.metrics().borrow_watched().clone();
+        let successor = self.core_wait.leader();
         let role = match metrics.state {
+            ServerState::Leader | ServerState::Candidate if successor.is_some() => Role::Follower,
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
             ServerState::Follower => Role::Follower,
@@ -330,7 +415,7 @@ impl Group {
         View {
             role,
             term: Term(metrics.current_term),
-            leader: metrics.current_leader.map(NodeId),
+            leader: successor.or(metrics.current_leader.map(NodeId)),
             last: metrics.last_log_index.map(to_index).unwrap_or_default(),
             committed: index_of(metrics.local_committed.as_ref()),
             members: members.collect(),
@@ -530,7 +615,13 @@ impl Proposal {
     /// # Errors
     /// See [`GroupError`].
     pub async fn outcome(self) -> Result<(Index, Applied), GroupError> {
-        match self.0.await {
+        let abandoned = std::pin::pin!(self.abandoned.until(|| self.abandoned.get() != self.generation));
+        let Either::Left((completed, _)) = select(self.completed, abandoned).await else {
+            return Err(GroupError::Unknown(
+                "the leader stalled and was replaced before it applied the entry".to_owned(),
+            ));
+        };
+        match completed {
             Ok(Ok(response)) => match response.data {
                 Applied::Unknown(reason) => Err(GroupError::Unknown(reason)),
                 known @ (Applied::Output(_) | Applied::Nothing) => Ok((to_index(response.log_id.index), known)),

@@ -6,7 +6,7 @@ use machine::log::codec::Codec;
 use machine::{Body, Cluster, Entry, Index, NodeId, SubmitError, TimeMs};
 
 use super::{Group, GroupError};
-use crate::limits::{PEER_CALL_TIMEOUT, PEER_SUBMIT_TIMEOUT};
+use crate::limits::{PEER_CALL_TIMEOUT, PEER_PROPOSE_TIMEOUT, PEER_SUBMIT_TIMEOUT};
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers, Error as CallError};
 use crate::peer::frames::Kind;
@@ -96,7 +96,12 @@ impl LeaderCalls {
     /// keeps its connections open, so a leader change is the only early sign that no response will arrive.
     async fn call_leader(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Option<Result<Bytes, CallError>> {
         let caller = self.caller(leader);
-        let (response, replaced) = (caller.call(kind, body, PEER_CALL_TIMEOUT), self.group.replaced(leader));
+        let limit = if kind == Kind::Propose {
+            PEER_PROPOSE_TIMEOUT
+        } else {
+            PEER_CALL_TIMEOUT
+        };
+        let (response, replaced) = (caller.call(kind, body, limit), self.group.replaced(leader));
         futures::pin_mut!(response, replaced);
         match futures::future::select(response, replaced).await {
             futures::future::Either::Left((response, _)) => Some(response),

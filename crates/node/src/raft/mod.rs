@@ -4,8 +4,11 @@
 //! inside the library, reads do not rely on the library's applied index, and an entry is applied only after it is
 //! flushed locally.
 
+mod append_timeout;
 mod codec;
+mod core_wait;
 mod group_watch;
+mod history_guard;
 mod leader_calls;
 mod log_store;
 mod network;

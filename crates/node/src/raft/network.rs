@@ -21,15 +21,20 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use parking_lot::Mutex;
 use store::snapshot::Header;
 use tokio::io::{AsyncWriteExt, BufReader, WriteHalf};
 use tracing::debug;
 
+use super::append_timeout::AppendTimeout;
 use super::codec;
+use super::core_wait::CoreWait;
 use super::pacing::{LogPositions, Pacer};
 use super::responses::{Appended, InFlight, Responses};
 use super::types::{Types, to_index};
-use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
+use crate::limits::{
+    CALL_TIMEOUT_FACTOR, LOG_STALL_MAX, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL,
+};
 use crate::metrics::PeerMetrics;
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::Peers;
@@ -41,17 +46,17 @@ type Rpc<T> = Result<T, RPCError<Types>>;
 
 /// Creates the network clients for other members. Small messages share a persistent connection, so an election does not
 /// have to wait for one.
-pub(super) struct NetworkFactory(pub Callers, pub Arc<LogPositions>);
+pub(super) struct NetworkFactory(pub Callers, pub Arc<LogPositions>, pub Arc<CoreWait>);
 
 impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Network {
-        Network::new(&self.0, target, node, Some(self.1.clone()))
+        Network::new(self, target, node, Some(self.1.clone()))
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Network {
-        Network::new(&self.0, target, node, None)
+        Network::new(self, target, node, None)
     }
 }
 
@@ -64,10 +69,13 @@ pub struct Network {
     /// Set if entries are pipelined on a dedicated connection.
     pipelined: Option<Arc<LogPositions>>,
     metrics: Arc<PeerMetrics>,
+    append_timeout: Arc<Mutex<AppendTimeout>>,
+    core_wait: Arc<CoreWait>,
 }
 
 impl Network {
-    fn new(callers: &Callers, target: u64, node: &BasicNode, pipelined: Option<Arc<LogPositions>>) -> Network {
+    fn new(factory: &NetworkFactory, target: u64, node: &BasicNode, pipelined: Option<Arc<LogPositions>>) -> Network {
+        let NetworkFactory(callers, _, core_wait) = factory;
         let (target, address, peers) = (NodeId(target), node.addr.clone(), callers.peers());
         let caller = callers.to(target, &address);
         Network {
@@ -77,6 +85,8 @@ impl Network {
             address,
             caller,
             pipelined,
+            append_timeout: Arc::default(),
+            core_wait: core_wait.clone(),
         }
     }
 
@@ -145,7 +155,13 @@ impl Network {
         let requests = futures::stream::iter([first]).chain(input);
         let pacer = Arc::new(Pacer::new(self.peers.environment().clone(), positions));
         let mut sending = Box::pin(send_appends(requests, write, sent, clock, pacer.clone(), is_outdated).fuse());
-        let responses = Responses::new(read, in_flight, self.peers.environment().clone(), self.metrics.clone());
+        let responses = Responses::new(
+            read,
+            in_flight,
+            self.peers.environment().clone(),
+            self.metrics.clone(),
+            self.append_timeout.clone(),
+        );
         let responses = futures::stream::unfold(responses, |mut responses| async move {
             Some((responses.next().await?, responses))
         });
@@ -245,11 +261,16 @@ impl RaftNetworkV2<Types> for Network {
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
-        self.request_vote(Kind::Vote, &rpc, option.hard_ttl()).await
+    async fn vote(&mut self, rpc: VoteRequest<Types>, _option: RPCOption) -> Rpc<VoteResponse<Types>> {
+        // The voter syncs its vote first. A late response counts for as long as this node is a candidate.
+        self.request_vote(Kind::Vote, &rpc, 2 * LOG_STALL_MAX / CALL_TIMEOUT_FACTOR)
+            .await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
+        if !self.core_wait.allows_pre_votes(self.now()) {
+            return Err(NetworkError::from_string("an election is in progress").into());
+        }
         self.request_vote(Kind::PreVote, &rpc, option.hard_ttl()).await
     }
 
@@ -395,7 +416,7 @@ mod tests {
             metrics,
             machine::LEVEL_MAX,
         );
-        let mut network = NetworkFactory(Callers::new(peers), Arc::default())
+        let mut network = NetworkFactory(Callers::new(peers), Arc::default(), Arc::default())
             .new_client(2, &BasicNode::new(address))
             .await;
         let header = Header {

@@ -2,17 +2,17 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use environment::channel::mpsc;
 use environment::{Environment, Instant, timeout};
 use openraft::errors::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use parking_lot::Mutex;
 use tokio::io::AsyncRead;
 
+use super::append_timeout::AppendTimeout;
 use super::codec::{self, AppendResponse};
 use super::types::{LogId, Types};
-use crate::limits::{APPEND_BYTES_MAX, PEER_APPEND_TIMEOUT};
 use crate::metrics::PeerMetrics;
 use crate::peer::frames::{self, Kind};
 
@@ -40,12 +40,6 @@ impl InFlight {
         }
     }
 
-    /// Returns the time to wait for the response. A request with a large Kafka batch gets one more second for each
-    /// additional MiB, because it could otherwise never cross a slow link.
-    fn timeout(&self) -> Duration {
-        PEER_APPEND_TIMEOUT + Duration::from_secs((self.bytes.saturating_sub(APPEND_BYTES_MAX) >> 20) as u64)
-    }
-
     /// Converts the response to this request. Rejects responses that no correct follower sends, because openraft would panic on
     /// them or count entries that were never sent.
     pub(super) fn outcome(&self, response: AppendResponse) -> Appended {
@@ -66,6 +60,7 @@ pub(super) struct Responses<R> {
     read: R,
     in_flight: mpsc::UnboundedReceiver<InFlight>,
     ended: bool,
+    timeout: Arc<Mutex<AppendTimeout>>,
     environment: Environment,
     metrics: Arc<PeerMetrics>,
 }
@@ -76,12 +71,13 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         in_flight: mpsc::UnboundedReceiver<InFlight>,
         environment: Environment,
         metrics: Arc<PeerMetrics>,
+        timeout: Arc<Mutex<AppendTimeout>>,
     ) -> Responses<R> {
         Responses {
             read,
             in_flight,
-
             ended: false,
+            timeout,
             environment,
             metrics,
         }
@@ -99,7 +95,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
     }
 
     async fn response_to(&mut self, request: &InFlight) -> Appended {
-        let response = self.read_response(request.timeout()).await;
+        let response = self.read_response(request.bytes).await;
         let now = self.environment.clock.now();
         match &response {
             Ok(_) => self.metrics.appended(request.sent_at, now),
@@ -108,8 +104,17 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         request.outcome(response?)
     }
 
-    async fn read_response(&mut self, limit: Duration) -> Result<AppendResponse, RPCError<Types>> {
+    async fn read_response(&mut self, request_bytes: usize) -> Result<AppendResponse, RPCError<Types>> {
+        let (started, limit) = (
+            self.environment.clock.now(),
+            self.timeout.lock().for_request(request_bytes),
+        );
         let frame = timeout(&self.environment, limit, frames::read(&mut self.read)).await;
+        let now = self.environment.clock.now();
+        match frame {
+            Ok(_) => self.timeout.lock().record_response(now - started, now),
+            Err(_) => self.timeout.lock().record_expiry(now),
+        }
         let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(Some(frame)) if frame.kind == Kind::Response => match codec::decode_append_response(&frame.body) {
                 Ok(response) => return Ok(response),
@@ -159,7 +164,10 @@ mod tests {
         let metrics = Metrics::new(NodeId(1), environment.clock.clone());
         let (leader, follower) = tokio::io::duplex(4096);
         let peer = metrics.peers.of(NodeId(2), sent_at);
-        (Responses::new(leader, in_flight, environment, peer), follower)
+        (
+            Responses::new(leader, in_flight, environment, peer, Arc::default()),
+            follower,
+        )
     }
 
     async fn acknowledge(follower: &mut DuplexStream, index: u64) {

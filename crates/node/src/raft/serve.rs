@@ -1,6 +1,7 @@
 //! Handles incoming Raft calls from other members.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use environment::Environment;
@@ -9,16 +10,19 @@ use futures::StreamExt;
 use machine::NodeId;
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
+use store::log::Log;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tracing::debug;
 
 use super::codec::{self, AppendResponse};
 use super::group::Group;
-use super::succession::{Evidence, Succession};
+use super::history_guard::HistoryGuard;
+use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
 use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::peer::frames::{CallFailure, invalid};
+use crate::state::applied_state::AppliedState;
 use crate::state::lifecycle::Lifecycle;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 
@@ -34,17 +38,32 @@ pub struct PeerService {
     lifecycle: Lifecycle,
     disk_space: DiskSpace,
     succession: Succession,
+    history: Arc<HistoryGuard>,
 }
 
 impl PeerService {
     /// Creates the handler for `group`.
-    pub fn new(group: Group, lifecycle: Lifecycle, disk_space: DiskSpace) -> PeerService {
+    pub fn new(
+        group: Group,
+        lifecycle: Lifecycle,
+        disk_space: DiskSpace,
+        log: Log,
+        applied_state: Arc<AppliedState>,
+    ) -> PeerService {
+        let history = Arc::new(HistoryGuard {
+            group: group.clone(),
+            log,
+            applied_state,
+            lifecycle: lifecycle.clone(),
+            is_confirming: false.into(),
+        });
         let succession = Succession::new(group.clone(), lifecycle.clone());
         PeerService {
             group,
             lifecycle,
             disk_space,
             succession,
+            history,
         }
     }
 
@@ -66,6 +85,20 @@ impl PeerService {
         }
     }
 
+    /// Checks an append request of `bytes` bytes before openraft sees it.
+    fn admit(&self, request: &AppendEntriesRequest<Types>, bytes: usize) -> io::Result<()> {
+        self.succession.evidence.record_append();
+        if !self.history.allows(request) {
+            return Err(invalid(
+                "the leader's log contradicts entries that this node knows to be committed",
+            ));
+        }
+        if !has_disk_space(&self.disk_space, request, bytes) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, DISK_FULL));
+        }
+        Ok(())
+    }
+
     /// Handles one Raft call.
     ///
     /// # Errors
@@ -74,11 +107,9 @@ impl PeerService {
         let raft = self.group.handle();
         match kind {
             Kind::Append => {
-                self.succession.evidence.record_append();
                 let request = codec::decode_append(&body).map_err(CallFailure::new)?;
-                if !has_disk_space(&self.disk_space, &request) {
-                    return Err(CallFailure::new(DISK_FULL));
-                }
+                self.admit(&request, body.len()).map_err(CallFailure::new)?;
+                self.group.record_heartbeat(request.vote);
                 let response = raft.append_entries(request).await.map_err(CallFailure::new)?;
                 let response = response.map_or_else(AppendResponse::from, |_| AppendResponse::Success);
                 Ok(codec::encode_append_response(&response))
@@ -91,6 +122,9 @@ impl PeerService {
                     return Ok(codec::encode_vote_response(&response));
                 }
                 self.may_vote()?;
+                if kind == Kind::PreVote && !self.group.allows_pre_votes() {
+                    return Err(CallFailure::new("an election is in progress"));
+                }
                 let (candidate, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
                 let metrics = &self.group.metrics().raft;
                 let (response, counted) = match kind {
@@ -135,7 +169,7 @@ impl PeerService {
             Some((next, waiting))
         });
         let mut responses = std::pin::pin!(self.group.handle().stream_append(waiting));
-        let incoming = receive_appends(first, read, requests, &self.disk_space, &self.succession.evidence);
+        let incoming = receive_appends(first, read, requests, self);
         let outgoing = async {
             let mut out = BytesMut::new();
             while let Some(response) = responses.next().await {
@@ -160,14 +194,18 @@ impl PeerService {
 }
 
 /// Returns whether this node has enough disk space for an append request. Heartbeats are always accepted.
-fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>) -> bool {
+fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>, bytes: usize) -> bool {
     let may_use_reserve = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::MayUseReserve,
         // Always accept these entries. Without them, no leader could be established to free disk space.
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
-    request.entries.is_empty()
-        || disk_space.can_replicate(|| {
+    // A new leader serves no read until its blank entry is committed. The preallocated segment has space for that entry.
+    request
+        .entries
+        .iter()
+        .all(|entry| matches!(entry.payload, EntryPayload::Blank))
+        || disk_space.can_replicate(bytes as u64, || {
             if request.entries.iter().all(may_use_reserve) {
                 Purpose::MayUseReserve
             } else {
@@ -180,19 +218,15 @@ async fn receive_appends(
     first: Frame,
     mut read: impl AsyncRead + Unpin,
     requests: mpsc::Sender<AppendEntriesRequest<Types>>,
-    disk_space: &DiskSpace,
-    evidence: &Evidence,
+    service: &PeerService,
 ) -> io::Result<()> {
     let mut frame = first;
     loop {
         if frame.kind != Kind::AppendStream {
             return Err(invalid("received an unexpected kind of frame in an append stream"));
         }
-        evidence.record_append();
         let request = codec::decode_append(&frame.body).map_err(|error| invalid(error.to_string()))?;
-        if !has_disk_space(disk_space, &request) {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, DISK_FULL));
-        }
+        service.admit(&request, frame.body.len())?;
         if requests.send(request).await.is_err() {
             return Ok(());
         }

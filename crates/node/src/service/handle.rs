@@ -15,11 +15,11 @@ use machine::migration::model::journal::{PageRequest, SourcePage};
 use machine::migration::model::topics::{TopicPage, TopicPageRequest};
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
-    ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Disks, Entry, EventPage, FaultTolerance,
-    Feature, Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId, Offset, Overview, PackedRequests, Pending,
-    PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request, RequestWithCaller,
-    Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply,
-    TimerBacklog, UNNAMED, UpdateMember, calls, kafka, refused,
+    ClientStatePage, ClusterId, Commands, Consistency, Consumers, Decision, Entry, EventPage, FaultTolerance, Feature,
+    Forwarding, Index, JoinNode, Level, MemberUpdate, NodeId, Offset, Overview, PackedRequests, Pending, PlanMembers,
+    RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply, Request, RequestWithCaller, SkipEntry,
+    Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, calls,
+    kafka, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -48,7 +48,6 @@ use crate::state::progress::Progress;
 use crate::storage::copies::Copies;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 use crate::storage::maintenance::Maintenance;
-use crate::storage::snapshots::StorageProblem;
 
 /// Maximum time that an integrity check waits for all voters to report their digests.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);
@@ -95,6 +94,7 @@ pub struct Handle {
     pub followers: Followers,
     /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
+    pub(crate) vitals: Arc<crate::health::Vitals>,
     /// The application versions that this node can run.
     pub registry: Registry,
     /// Held from a drain's quorum check until the drain is applied, so that each check accounts for all earlier drains.
@@ -193,7 +193,7 @@ impl Handle {
         self.propose_locally(body).await
     }
 
-    async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
+    pub(super) async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
         self.disk_space.check(Purpose::of(&body, bytes))?;
@@ -384,7 +384,7 @@ impl Handle {
     pub(super) async fn fresh(&self) -> Result<Index, ReadError> {
         let index = self.freshness.index().await?;
         // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
-        self.applied_state.applied.reach(index).await;
+        self.unless_stalled(self.applied_state.applied.reach(index)).await?;
         if self.applied_state.applied.get() < index {
             Err(ReadError::Unavailable("the node is stopping".to_owned()))
         } else {
@@ -393,7 +393,7 @@ impl Handle {
     }
 
     /// Starts a digest comparison and waits for the reports. The result appears in the status.
-    async fn compare(&self) {
+    pub(super) async fn compare(&self) {
         // Without a leader, or with a leader of an earlier release, the previous comparison remains the latest.
         let Ok(Proposed::Done(mark)) = self.leader.propose(self, Body::MarkDigest).await else {
             return;
@@ -506,6 +506,19 @@ impl Commands for Handle {
                 node,
                 update: MemberUpdate::Drained { is: true },
             }) => Box::pin(self.propose_drain(node, body)),
+            Body::UpdateMember(UpdateMember {
+                node,
+                update: MemberUpdate::Lead,
+            }) => Box::pin(self.propose_transfer(node, body)),
+            Body::TrimStreams(_)
+            | Body::PurgeApplication(_)
+            | Body::PurgeTable(_)
+            | Body::DropIndex(_)
+            | Body::ChangeTopic(_) => Box::pin(async {
+                self.propose_locally(body)
+                    .await
+                    .inspect(|_| self.vitals.record_freed_space())
+            }),
             _ => Box::pin(self.propose_locally(body)),
         }
     }
@@ -763,27 +776,6 @@ impl Overview for Handle {
             let leader = self.group.leader();
             leader.is_some() && leader != other_than
         }))
-    }
-}
-
-impl Disks for Handle {
-    fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
-        Box::pin(self.snapshot_locally())
-    }
-
-    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
-        Box::pin(async move { self.read_snapshot_chunk(index, &file, from).await })
-    }
-
-    fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
-        Box::pin(async move {
-            let scanned = self.maintenance.scan().await.map_err(|problem| match problem {
-                StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
-                StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
-            });
-            self.compare().await;
-            scanned
-        })
     }
 }
 

@@ -10,5 +10,6 @@ pub(crate) mod peer_server;
 mod problems;
 mod readiness;
 mod snapshots;
+mod stalls;
 mod tiering;
 mod topics;

@@ -10,6 +10,7 @@ use machine::{
     RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
 };
 
+use crate::health::Vitals;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
@@ -17,6 +18,7 @@ use crate::members::probes::{fault_tolerance, reaches};
 use crate::peer::frames::CallFailure;
 use crate::peer::frames::Kind;
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
+use crate::peer::report::ReportRequest;
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
 use crate::storage::maintenance::Maintenance;
@@ -40,9 +42,21 @@ pub struct PeerCallHandler {
     pub followers: Followers,
     /// Tracks whether this node is fit to lead.
     pub fitness: Fitness,
+    pub vitals: Arc<Vitals>,
 }
 
 impl PeerCallHandler {
+    /// Returns the time, followed by a report if the caller has requested one.
+    fn clock_and_report(&self, caller: NodeId, request: &[u8]) -> Vec<u8> {
+        let mut response = self.environment.clock.wall_ms().to_bytes();
+        if let Ok(request) = ReportRequest::decode(&mut Reader::new(request)) {
+            self.vitals
+                .report(caller, request, self.environment.clock.now())
+                .encode(&mut response);
+        }
+        response
+    }
+
     /// Handles any request that is not part of Raft, and returns the body of the response. `certified` has the names
     /// in the caller's certificate.
     pub async fn handle_call(
@@ -97,7 +111,7 @@ impl PeerCallHandler {
             Kind::LogEnd => encode(self.log_end().await),
             Kind::LeaderAddress => encode(self.leader.address()),
             Kind::IsPaused => Ok(self.cluster.is_paused().to_bytes()),
-            Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
+            Kind::Clock => Ok(self.clock_and_report(caller, &body)),
             Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
             Kind::Hello
             | Kind::Welcome
@@ -136,6 +150,9 @@ impl PeerCallHandler {
     }
 
     async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, CallFailure> {
+        if let Some(reason) = self.vitals.fault() {
+            return Err(CallFailure::new(reason));
+        }
         let _request = self.maintenance.download_request();
         let header = self.maintenance.snapshot(at_least).await.map_err(CallFailure::new)?;
         let bytes = self.maintenance.bytes_of(&header).await;
@@ -221,7 +238,7 @@ impl PeerCallHandler {
     /// Checks whether this node can take over as leader. The error is the reason why it should not.
     async fn may_lead(&self, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let status = self.cluster.status();
-        if let Some(reason) = status.refuses.or(status.parked) {
+        if let Some(reason) = status.refuses.or(status.parked).or(self.vitals.fault()) {
             return Err(CallFailure::new(reason));
         }
         if let Some(from) = self.maintenance.lifecycle().votes_from() {

@@ -19,6 +19,7 @@ pub fn of(handle: &Handle, summary: &AppliedSummary) -> Vec<Problem> {
         let reported = state.cluster_reports.problems(period, now).into_iter();
         problems.extend(reported.filter(|problem| problem.kind != ProblemKind::SplitBrain || catalog.serves()));
     }
+    problems.extend(handle.vitals.problems(handle.metrics.clock.now()));
     problems.extend(handle.tiering_problem(summary));
     problems.extend(handle.call_problems(summary));
     let restarts = TaskGroup::of(handle.leader.environment()).map(TaskGroup::restarts);

@@ -22,6 +22,9 @@ pub async fn obstacle(handle: &Handle) -> Option<NotReady> {
     if let (Some(from), None) = (metadata.votes_from, &metadata.repair) {
         return Some(NotReady::LostEntries { until: from });
     }
+    if let Some(reason) = handle.vitals.fault() {
+        return Some(NotReady::Stalled(reason));
+    }
     let startup = timeout(
         handle.leader.environment(),
         STARTUP_WAIT,

@@ -1,9 +1,30 @@
-//! Serves the files of a snapshot to `seachange backup`, and copies of the log to `seachange replay`.
+//! Serves the files of a snapshot to `seachange backup`, copies of the log to `seachange replay`, and integrity scans.
 
-use machine::{CopyId, CopyListing, Index, Pending, ReadError, SnapshotListing};
+use machine::{CopyId, CopyListing, Index, Pending, ReadError, Scanned, SnapshotListing};
 
 use super::handle::Handle;
-use crate::storage::snapshots::{self, ChunkRequest};
+use crate::storage::snapshots::{self, ChunkRequest, StorageProblem};
+
+impl machine::Disks for Handle {
+    fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
+        Box::pin(self.snapshot_locally())
+    }
+
+    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(async move { self.read_snapshot_chunk(index, &file, from).await })
+    }
+
+    fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
+        Box::pin(async move {
+            let scanned = self.maintenance.scan().await.map_err(|problem| match problem {
+                StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
+                StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
+            })?;
+            self.compare().await;
+            Ok(scanned)
+        })
+    }
+}
 
 impl machine::Copies for Handle {
     fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>> {

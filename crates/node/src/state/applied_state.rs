@@ -10,9 +10,11 @@ use machine::{
 };
 use parking_lot::{Mutex, RwLock};
 
+use super::apply_activity::ApplyActivity;
 use super::cluster_reports::ClusterReports;
 use super::progress::Progress;
 use super::quarantine::truncate_reason;
+use super::rounds::Rounds;
 
 /// The state machine's metadata, without its tables, as of the last applied entry.
 #[derive(Debug, Clone, Default)]
@@ -99,6 +101,8 @@ pub struct AppliedState {
     pub leader_waits: Mutex<Vec<LeaderWait>>,
     /// The leader's findings about other clusters, and their reports.
     pub cluster_reports: ClusterReports,
+    pub activity: ApplyActivity,
+    pub rounds: Rounds,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
     /// serving.
     pub started: Progress,

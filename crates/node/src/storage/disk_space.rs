@@ -8,9 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::log::codec::Codec;
 use machine::{Body, Entry, SubmitError};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::limits::{DISK_START_BYTES_MIN, RESERVE_ENTRY_BYTES_MAX};
+use crate::peer::report::{Report, Space};
+
+/// The number of times that the data of an entry is assumed to be stored: in the log, and in a table or stream.
+const COPIES_PER_ENTRY: u64 = 2;
 
 /// The purpose of an entry, which determines whether it is accepted when disk space is low.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +53,10 @@ pub struct DiskSpace(Arc<Shared>);
 struct Shared {
     reserve: u64,
     free: AtomicU64,
+    /// The space of the best available quorum, and the names of the voters that limit it. It is `None` if the space is ample.
+    quorum: Mutex<Option<(Space, String)>>,
+    /// The free space below which this node, as a follower, rejects ordinary entries.
+    floor: AtomicU64,
 }
 
 impl DiskSpace {
@@ -57,6 +66,8 @@ impl DiskSpace {
         DiskSpace(Arc::new(Shared {
             reserve,
             free: AtomicU64::new(u64::MAX),
+            quorum: Mutex::default(),
+            floor: AtomicU64::new(reserve / 2),
         }))
     }
 
@@ -113,16 +124,66 @@ impl DiskSpace {
                      change needs {}: delete other files on that disk, or enlarge it",
                 self.hard_minimum()
             ))),
-            Purpose::Normal | Purpose::MayUseReserve => Ok(()),
+            Purpose::Normal | Purpose::MayUseReserve => self.check_quorum(purpose),
         }
+    }
+
+    fn check_quorum(&self, purpose: Purpose) -> Result<(), SubmitError> {
+        match (&*self.0.quorum.lock(), purpose) {
+            (Some((Space::Exhausted, names)), _) => Err(SubmitError::DiskFull(format!(
+                "no quorum has disk space, even for a request that frees space or ends a change: delete other files on \
+                 the disks of {names}, or enlarge them"
+            ))),
+            (Some((_, names)), Purpose::Normal) => Err(SubmitError::DiskFull(format!(
+                "no quorum has more disk space than its reserve: free some on {names}, and writes resume automatically; \
+                 until then you can still abort or revert a change, or trim a stream"
+            ))),
+            (Some(_), Purpose::MayUseReserve) | (None, _) => Ok(()),
+        }
+    }
+
+    /// Records the space of the best available quorum, unless it is ample, with the names of the voters that limit it.
+    pub fn record_quorum(&self, shortage: Option<(Space, String)>) {
+        *self.0.quorum.lock() = shortage;
+    }
+
+    /// Returns the entries that this node can store as a follower.
+    pub fn space(&self) -> Space {
+        match self.free() {
+            free if free < self.hard_minimum() / 2 => Space::Exhausted,
+            free if free < self.0.reserve => Space::Reserve,
+            _ => Space::Ample,
+        }
+    }
+
+    /// Decides how much of the reserve ordinary entries may use, given the leader's report. Entries are stored in order, so an
+    /// ordinary entry that is rejected also blocks a later one that would free space.
+    pub fn follow(&self, leader: Option<&Report>) {
+        let reserve = self.0.reserve;
+        let fits = |bytes: u64| self.free().saturating_sub(bytes.saturating_mul(COPIES_PER_ENTRY)) >= reserve / 4;
+        let floor = match leader {
+            // The leader admits no further ordinary entries, so the amount is bounded.
+            Some(report) if report.needs_reserve => self.hard_minimum() / 2,
+            Some(report) if report.bytes_until_freed.is_some_and(fits) => reserve / 4,
+            Some(_) | None => reserve / 2,
+        };
+        self.0.floor.store(floor, Ordering::Relaxed);
     }
 
     /// Returns whether a follower may store entries that the leader has accepted. Its thresholds are half of the
     /// leader's, so that a follower with the same free space does not fail first. `purpose` is called only if it
     /// affects the result.
-    pub fn can_replicate(&self, purpose: impl FnOnce() -> Purpose) -> bool {
+    pub fn can_replicate(&self, bytes: u64, purpose: impl FnOnce() -> Purpose) -> bool {
         let free = self.free();
-        free >= self.0.reserve / 2 || free >= self.hard_minimum() / 2 && purpose() == Purpose::MayUseReserve
+        let fits = free >= self.0.floor.load(Ordering::Relaxed)
+            || free >= self.hard_minimum() / 2 && purpose() == Purpose::MayUseReserve;
+        if fits && free < self.0.reserve {
+            // A backlog could use up the reserve before the next measurement.
+            self.0
+                .free
+                .fetch_min(free.saturating_sub(bytes * COPIES_PER_ENTRY), Ordering::Relaxed);
+        }
+        fits
     }
 
     fn free(&self) -> u64 {
@@ -171,7 +232,7 @@ mod tests {
         assert!(matches!(never.check(Purpose::Normal), Err(SubmitError::DiskFull(_))));
         assert!(never.shortage().is_some());
         assert_eq!(plenty.shortage(), None);
-        assert!(!never.can_replicate(|| Purpose::Normal));
+        assert!(!never.can_replicate(0, || Purpose::Normal));
     }
 
     #[test]
@@ -185,7 +246,11 @@ mod tests {
         ] {
             disk_space.record(free);
             assert_eq!(disk_space.check(Purpose::MayUseReserve).is_ok(), leader, "{free}");
-            assert_eq!(disk_space.can_replicate(|| Purpose::MayUseReserve), follower, "{free}");
+            assert_eq!(
+                disk_space.can_replicate(0, || Purpose::MayUseReserve),
+                follower,
+                "{free}"
+            );
         }
         assert!(
             disk_space

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::applier_message::{ApplierMessage, RowsAsOf};
 use super::error::{STOPPING, StorageError};
+use super::history::{self, TermHistory};
 use super::repair::{RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
@@ -69,6 +70,9 @@ struct Shared {
     applied_state: Arc<AppliedState>,
     applier: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
+    terms: TermHistory,
+    /// Held while a snapshot is provided for a download, so that a retry waits for the creation that is already running.
+    providing: environment::channel::Mutex<()>,
     /// The number of running requests for a snapshot or a chunk, and the time at which the last one ended.
     downloads: Mutex<(usize, Option<Instant>)>,
     counts: MaintenanceCounts,
@@ -128,6 +132,8 @@ impl Maintenance {
             applied_state: applied_state.clone(),
             applier,
             fetching: AtomicBool::new(false),
+            terms: TermHistory::read(lifecycle),
+            providing: Default::default(),
             downloads: Mutex::default(),
             counts: MaintenanceCounts::default(),
         }))
@@ -136,6 +142,15 @@ impl Maintenance {
     /// Returns this node's snapshot store.
     pub fn snapshot_store(&self) -> &SnapshotStore {
         &self.0.snapshot_store
+    }
+
+    /// Returns whether a snapshot is being downloaded.
+    pub(crate) fn is_fetching(&self) -> bool {
+        self.0.fetching.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn terms(&self) -> &TermHistory {
+        &self.0.terms
     }
 
     pub(crate) fn counts(&self) -> &MaintenanceCounts {
@@ -153,6 +168,7 @@ impl Maintenance {
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
     pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, StorageError> {
+        let _providing = self.0.providing.lock().await;
         if let Some(newest) = self.0.snapshot_store.newest().filter(|header| header.index >= at_least) {
             let (snapshot_store, header) = (self.0.snapshot_store.clone(), newest.clone());
             let is_complete = move || Ok(snapshot_store.is_complete(&header));
@@ -293,7 +309,7 @@ impl Maintenance {
             .map_err(|_| stopping())?
             .inspect_err(|problem| match problem {
                 StorageProblem::Damaged(reason) => self.0.lifecycle.damaged(reason),
-                StorageProblem::LogDamaged(reason) => self.0.lifecycle.log_damaged(reason),
+                StorageProblem::LogDamaged(reason) => self.0.lifecycle.log_damaged(self.0.node, reason),
                 StorageProblem::Failed(_) => {}
             })
     }
@@ -357,6 +373,8 @@ impl Maintenance {
         let hello = Hello::new(shared.cluster, shared.node);
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
+            let committed = history::last_committed(shared.retained.log(), shared.applied_state.applied.get());
+            source.require_history(committed).await?;
             let header = source.bundle(shared.lifecycle.data(), offer.index).await?;
             sync_incoming(&*shared.environment.disk, shared.lifecycle.data())?;
             Ok::<_, RepairError>(header)
@@ -368,6 +386,7 @@ impl Maintenance {
                 shared.fetching.store(false, Ordering::Release);
             }
             Ok(header) => shared.lifecycle.install(header.index),
+            Err(RepairError::Conflict(reason)) => shared.lifecycle.conflict(&reason),
             Err(error) => {
                 warn!(
                     error = error.to_string(),

@@ -45,6 +45,10 @@ impl Purges {
 }
 
 impl ReplayRetention {
+    pub fn log(&self) -> &Log {
+        &self.0.log
+    }
+
     /// Creates the retention with a limit of `bytes_max` for the snapshot and the log. Zero disables it.
     pub fn new(log: Log, snapshot_store: SnapshotStore, bytes_max: u64) -> ReplayRetention {
         ReplayRetention(Arc::new(Shared {

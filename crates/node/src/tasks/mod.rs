@@ -24,9 +24,12 @@ use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::backup::upload::Uploader;
 use crate::backup::{self, Bucket};
 use crate::calls::executor::Executor;
+use crate::health::disk_probe;
+use crate::health::watchdog::Watchdog;
 use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub, snapshots};
 use crate::members::admission::MembershipReconciler;
 use crate::members::clock_task::ClockPoller;
+use crate::members::former_ids;
 use crate::members::leadership::LeadershipMonitor;
 use crate::members::level_hold::{self, SavedHold};
 use crate::members::registration::Registrar;
@@ -111,6 +114,26 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     start_tiering_tasks(node, config.backup.as_ref());
     start_backup_tasks(node, config.backup);
     start_call_executor(node);
+    start_health_tasks(node);
+    spawn_worker(node, "former ids", |node| {
+        former_ids::run(watch(node), node.clone(), lifecycle(node))
+    });
+}
+
+fn start_health_tasks(node: &Arc<Handle>) {
+    spawn(node, "watchdog", |node| {
+        let admission = node.admission.clone();
+        let watchdog = Watchdog {
+            watch: watch(node),
+            vitals: node.vitals.clone(),
+            group_changed: node.group_changed.clone(),
+            has_requests: Box::new(move || admission.waiting().0 > 0),
+        };
+        watchdog.run()
+    });
+    spawn_worker(node, "disk probe", |node| {
+        disk_probe::run(watch(node), node.log.clone(), lifecycle(node), node.group.node())
+    });
 }
 
 /// Starts the tasks that register this node, prepare it for changes, and report the results.
@@ -140,6 +163,7 @@ fn start_reporting_tasks(
     spawn(node, "stages", |node| stages::run(watch(node), node.node));
     spawn(node, "clocks", |node| {
         let poller = ClockPoller {
+            vitals: node.vitals.clone(),
             watch: watch(node),
             group: node.group.clone(),
             clocks: node.clocks.clone(),
@@ -169,7 +193,7 @@ fn start_registration_tasks(node: &Arc<Handle>, register: RegisterNode) {
     let saved_hold = read(node);
     // The task updates the file, so it must read the file again after a restart.
     let mut initial = Some(saved_hold);
-    spawn(node, "level hold", move |node| {
+    spawn_worker(node, "level hold", move |node| {
         let saved = initial.take().unwrap_or_else(|| read(node));
         level_hold::run(watch(node), proposer(node), lifecycle(node), saved)
     });
@@ -214,8 +238,13 @@ fn start_maintenance_tasks(node: &Arc<Handle>, applied_bytes: Arc<AtomicU64>, op
     spawn(node, "comparison", |node| {
         digest_comparison::run(watch(node), proposer(node), lifecycle(node))
     });
-    spawn(node, "local metadata", |node| {
-        local_metadata::run(watch(node), lifecycle(node), node.group.clone(), node.log.clone())
+    spawn_worker(node, "local metadata", |node| {
+        local_metadata::run(
+            watch(node),
+            node.maintenance.clone(),
+            node.group.clone(),
+            node.log.clone(),
+        )
     });
 }
 

@@ -106,7 +106,7 @@ fn scan_detects_silent_corruption_and_rebuilds() {
 }
 
 #[test]
-fn corrupt_log_requires_ordered_rebuild() {
+fn corrupt_log_is_set_aside_and_repaired() {
     simulate(async {
         let world = World::new().on_disk();
         let [a, b, c] = world.three(30).await;
@@ -114,18 +114,13 @@ fn corrupt_log_requires_ordered_rebuild() {
         let segment = files(&world.data("c").join("log"), ".log").remove(0);
         let mut bytes = std::fs::read(&segment).expect("it can be read");
         bytes[300] ^= 1;
-        std::fs::write(&segment, bytes).expect("it can be written");
-        let error = world.try_start("c", &[1], None).await.err().expect("it does not start");
-        let text = error.to_string();
-        assert!(
-            matches!(error, StartError::Store(_)) && text.contains("at byte") && text.contains("seachange rebuild"),
-            "{text}"
-        );
-        assert!(text.contains(&*segment.to_string_lossy()), "{text}");
-        node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
+        std::fs::write(&segment, &bytes).expect("it can be written");
         let c = world.start("c", &[1], None).await;
         world.settled(&[&a, &b, &c]).await;
         assert_eq!(total(&c, Consistency::Linearizable).await.1, "30");
+        assert_eq!(c.cluster.status().node, machine::NodeId(3));
+        let aside = segment.with_file_name("damaged-0").join(segment.file_name().unwrap());
+        assert!(std::fs::read(aside).unwrap() == bytes);
         // The node votes again: with another member stopped, the quorum depends on it.
         stop(b).await;
         assert_eq!(world.add(&[&a, &c], 1).await, "31");
@@ -136,7 +131,7 @@ fn corrupt_log_requires_ordered_rebuild() {
 }
 
 #[test]
-fn truncated_log_prevents_start() {
+fn log_behind_the_state_is_repaired() {
     simulate(async {
         let world = World::new().on_disk();
         let [a, b, c] = world.three(3).await;
@@ -157,18 +152,144 @@ fn truncated_log_prevents_start() {
         for (bytes, path) in before {
             std::fs::write(path, bytes).expect("it can be written");
         }
-        let error = world.try_start("c", &[1], None).await.err().expect("it does not start");
-        assert!(
-            matches!(&error, StartError::LogTruncated(text) if text.contains("seachange rebuild")),
-            "{error:?}"
-        );
-        node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
         let c = world.start("c", &[1], None).await;
         world.settled(&[&a, &b, &c]).await;
         for member in [a, b, c] {
             stop(member).await;
         }
     });
+}
+
+/// Shortens the first log segment of a stopped node by the last `lost` bytes of its records.
+fn truncate_log(data: &Path, lost: usize) {
+    let segment = data.join("log/00000000000000000001.log");
+    let bytes = std::fs::read(&segment).unwrap();
+    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    std::fs::write(segment, &bytes[..used - lost]).unwrap();
+}
+
+#[test]
+fn log_without_recorded_end_is_repaired() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let [a, b, c] = world.three(3).await;
+        stop(c).await;
+        std::fs::write(world.data("c").join("log/committed"), [0; 1024]).unwrap();
+        let c = world.start("c", &[1], None).await;
+        world.settled(&[&a, &b, &c]).await;
+        assert!(!files(&world.data("c"), "damaged-").is_empty());
+        for member in [a, b, c] {
+            stop(member).await;
+        }
+    });
+}
+
+#[test]
+fn running_node_notices_deleted_files() {
+    simulate(async {
+        let world = World::new().on_disk();
+        let [a, b, mut c] = world.three(3).await;
+        for name in ["log/00000000000000000001.log", "streams"] {
+            c.node.maintenance().scan().await.unwrap();
+            let path = world.data("c").join(name);
+            std::fs::remove_file(&path)
+                .or_else(|_| std::fs::remove_dir_all(&path))
+                .unwrap();
+            let reason;
+            (c, reason) = world.start_again("c", c).await;
+            assert!(reason.contains(name), "{reason}");
+            world.settled(&[&a, &b, &c]).await;
+        }
+        for member in [a, b, c] {
+            stop(member).await;
+        }
+    });
+}
+
+#[test]
+fn repair_waits_for_a_quorum() {
+    simulate(async {
+        let mut world = World::new().on_disk();
+        let (reported, mut waits) = environment::channel::mpsc::unbounded_channel();
+        world.configure = Box::new(move |config| {
+            let reported = reported.clone();
+            config.report_wait = Some(std::sync::Arc::new(move |wait| drop(reported.send(wait))));
+        });
+        let [a, b, c] = world.three(3).await;
+        stop(b).await;
+        assert_eq!(world.add(&[&a, &c], 4).await, "7");
+        stop(c).await;
+        stop(a).await;
+        truncate_log(&world.data("c"), 500);
+        let b = world.start("b", &[1], None).await;
+        let start_late = async {
+            for _ in 0..5 {
+                while !matches!(waits.recv().await.unwrap(), node::Wait::Repair(_)) {}
+            }
+            assert_ne!(b.cluster.status().role, machine::Role::Leader);
+            assert!(files(&world.data("c"), "damaged-").is_empty());
+            world.start("a", &[1], None).await
+        };
+        let (c, a) = futures::join!(world.start("c", &[1], None), start_late);
+        world.settled(&[&a, &b, &c]).await;
+        assert_eq!(total(&c, Consistency::Linearizable).await.1, "7");
+        for member in [a, b, c] {
+            stop(member).await;
+        }
+    });
+}
+
+#[test]
+fn single_node_recovers_after_acceptance() {
+    for loses_vote in [false, true] {
+        simulate(async move {
+            let world = World::new().on_disk();
+            let (environment, data) = (&world.environment, world.data("a"));
+            let a = world.start("a", &[1], None).await;
+            let change = world.plan(&[&a], 1).await;
+            world.switched(&a, change).await;
+            for _ in 0..30 {
+                world.add(&[&a], 1).await;
+            }
+            stop(a).await;
+            // Without a checkpoint, the result depends only on the log.
+            std::fs::remove_dir_all(data.join("state")).unwrap();
+            truncate_log(&data, 500);
+            if loses_vote {
+                std::fs::write(data.join("log/vote"), "").unwrap();
+            }
+            assert!(node::collect(environment, world.backend(), &data).await.is_err());
+            let error = world.try_start("a", &[1], None).await.err();
+            assert!(matches!(error, Some(StartError::LogDamaged(_))), "{error:?}");
+
+            let survivor = node::salvage(environment, world.backend(), &data).await.unwrap();
+            assert!(survivor.is_damaged && !files(&data, "before-recovery").is_empty());
+            assert!(
+                world.try_start("a", &[1], None).await.is_err(),
+                "the recovery is not applied yet"
+            );
+            let how = machine::Recover {
+                survivor: survivor.node,
+                dead: Default::default(),
+                held: survivor.last.0,
+                committed: survivor.committed,
+                reason: "a test".into(),
+            };
+            node::recover(
+                environment,
+                world.backend(),
+                &data,
+                crate::recovery::planned_log(&survivor),
+                how,
+            )
+            .await
+            .unwrap();
+            let a = world.start("a", &[1], None).await;
+            let kept: u64 = world.add(&[&a], 0).await.parse().unwrap();
+            assert!((20..30).contains(&kept), "{kept}");
+            stop(a).await;
+        });
+    }
 }
 
 #[test]

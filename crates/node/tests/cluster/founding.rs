@@ -56,7 +56,7 @@ fn shared_name_never_founds_but_joins() {
             config.peer_address.clone_into(&mut address.lock().unwrap());
             let reported = reported.clone();
             config.bootstrap = true;
-            config.report_wait = Some(Arc::new(move |reason| drop(reported.send(reason.to_owned()))));
+            config.report_wait = Some(Arc::new(move |reason| drop(reported.send(reason.to_string()))));
         });
         let add_addresses = async {
             assert!(reasons.recv().await.unwrap().contains("no address"));
@@ -88,7 +88,9 @@ fn founding_check_delays_or_refuses() {
             let (results, reported) = (results.clone(), reported.clone());
             let check = move || std::future::ready(results.lock().unwrap().next().expect("no further check")).boxed();
             config.founding_check = Some(Arc::new(check));
-            config.report_wait = Some(Arc::new(move |reason| reported.lock().unwrap().push(reason.to_owned())));
+            config.report_wait = Some(Arc::new(move |reason| {
+                reported.lock().unwrap().push(reason.to_string())
+            }));
         });
         let error = world.try_start("a", &[1], None).await.err();
         assert!(

@@ -44,35 +44,46 @@ async fn start_error(world: &World, name: &str) -> StartError {
 async fn assert_log_missing(world: &World, name: &str, remedies: &[&str]) {
     let error = start_error(world, name).await;
     assert!(
-        matches!(&error, StartError::LogMissing(text) if remedies.iter().all(|remedy| text.contains(remedy))),
+        matches!(&error, StartError::LogDamaged(text) if remedies.iter().all(|remedy| text.contains(remedy))),
         "{error:?}"
     );
 }
 
 #[test]
-fn voter_without_log_requires_rebuild() {
+fn voter_without_vote_gets_new_id() {
     simulate(async {
         let world = World::new().on_disk();
         let [a, b, mut c] = world.three(5).await;
         let everything = ["log", "state", "streams", "snapshots"];
         for parts in [&everything[..], &["log"], &["log", "state"]] {
+            let former = c.cluster.status().node;
             stop(c).await;
             remove(&world.data("c"), parts);
-            for _ in 0..2 {
-                assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
-            }
-            node::request_rebuild(&world.environment.disk, &world.data("c"), "a test")
-                .expect("the rebuild is recorded");
             c = world.start("c", &[1], None).await;
             world.settled(&[&a, &b, &c]).await;
             assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
+            let node = c.cluster.status().node;
+            assert!(node > former);
+            world
+                .until(&a, "the replacement", |_, catalog| {
+                    catalog.voters.contains(&node) && !catalog.cluster.nodes.contains_key(&former)
+                })
+                .await;
+            world
+                .wait_for("the end of the rejoin", || {
+                    !world.exists(&world.data("c").join("rejoin"))
+                })
+                .await;
         }
-        // The log directory exists, but its segments are missing.
+        // The vote is intact, so the node keeps its id.
+        let node = c.cluster.status().node;
         stop(c).await;
         remove(&world.data("c"), &["state", "snapshots"]);
         remove_segments(&world.data("c"));
-        assert_log_missing(&world, "c", &["--join", "seachange rebuild"]).await;
-        for member in [a, b] {
+        let c = world.start("c", &[1], None).await;
+        world.settled(&[&a, &b, &c]).await;
+        assert_eq!(c.cluster.status().node, node);
+        for member in [a, b, c] {
             stop(member).await;
         }
     });
@@ -123,7 +134,7 @@ fn founder_without_data_does_not_bootstrap_again() {
         remove_segments(&world.data("a"));
         assert_log_missing(&world, "a", &["seachange restore"]).await;
         remove(&world.data("a"), &["log", "notes", "lock"]);
-        assert_log_missing(&world, "a", &["--join"]).await;
+        assert_log_missing(&world, "a", &["seachange restore"]).await;
     });
 }
 

@@ -10,8 +10,9 @@ use store::log::{Identity, Log};
 use crate::simulation::simulate;
 use crate::world::{WAIT_TIMEOUT, World, stop};
 
-fn planned_log(survivor: &Survivor) -> PlannedLog {
+pub fn planned_log(survivor: &Survivor) -> PlannedLog {
     PlannedLog {
+        is_damaged: survivor.is_damaged,
         cluster: survivor.cluster,
         last: survivor.last,
     }

@@ -15,7 +15,9 @@ use node::MODULE_CACHE_DIRECTORY;
 pub(super) const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODE_FILES: [&str; 10] = [
+const NODE_FILES: [&str; 12] = [
+    "conflict",
+    "rejoin",
     "level-hold",
     "identity",
     "notes",

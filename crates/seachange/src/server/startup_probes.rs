@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::wire::HealthCode;
 use credentials::TlsReloader;
 use edge::AuthOptions;
 use environment::channel::{Notify, oneshot};
 use environment::{BoxFuture, Environment, Listener, Stream, timeout};
 use futures::{FutureExt, select_biased};
+use node::Wait as Reason;
 use parking_lot::Mutex;
 
 /// Time for which connections stay in the backlog if the node reports no wait. The node serves them itself after a
@@ -29,16 +31,19 @@ pub(super) struct StartupProbes {
 
 #[derive(Default)]
 struct Wait {
-    reason: Mutex<Option<String>>,
+    reason: Mutex<Option<Reason>>,
     reported: Notify,
 }
 
 impl Wait {
-    fn describe(&self) -> String {
-        match &*self.reason.lock() {
-            Some(reason) => format!("the node is waiting to join or found a cluster: {reason}"),
+    fn describe(&self) -> (HealthCode, String) {
+        let reason = match &*self.reason.lock() {
+            Some(Reason::Conflict(reason)) => return (HealthCode::HistoryConflict, reason.clone()),
+            Some(Reason::Repair(reason)) => format!("the node is waiting to be repaired: {reason}"),
+            Some(Reason::Cluster(reason)) => format!("the node is waiting to join or found a cluster: {reason}"),
             None => "the node is starting; its log shows what it is waiting for".to_owned(),
-        }
+        };
+        (HealthCode::MemberNotReady, reason)
     }
 }
 
@@ -78,7 +83,7 @@ impl StartupProbes {
     pub fn reporter(&self) -> node::ReportWait {
         let wait = self.wait.clone();
         Arc::new(move |reason| {
-            *wait.reason.lock() = Some(reason.to_owned());
+            *wait.reason.lock() = Some(reason);
             wait.reported.notify_one();
         })
     }

@@ -9,6 +9,8 @@ mod error;
 pub mod fault;
 pub mod identity;
 pub mod metadata;
+pub mod rejoin;
+pub mod terms;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -45,6 +47,10 @@ pub const STREAM_INDEX: Format = Format::new("stream index", b"SEAINDX\n", 1);
 pub const SNAPSHOT: Format = Format::new("snapshot", b"SEASNAP\n", 1);
 /// The local metadata that a node must read before it opens any other file.
 pub const METADATA: Format = Format::new("notes", b"SEANOTE\n", 1);
+/// The first committed entries of recent terms.
+pub const TERMS: Format = Format::new("term history", b"SEATERM\n", 1);
+/// The former ids of a node that has lost its vote.
+pub const REJOIN: Format = Format::new("rejoin record", b"SEAJOIN\n", 1);
 /// The entry at which a node last failed.
 pub const FAULT: Format = Format::new("fault", b"SEAFAUL\n", 1);
 /// The identity of a data directory. Format 1 is written while the directory contains only data of level 1, so that a

@@ -73,6 +73,15 @@ pub(super) enum InvalidAppend {
 }
 
 impl Error {
+    /// Returns whether the log's files are corrupt or incomplete.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Error::Damaged { .. } | Error::Missing { .. } | Error::Format(format::Error::Unreadable { .. })
+        )
+    }
+
     pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
         move |source| Error::Disk { path, source }

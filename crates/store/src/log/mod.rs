@@ -9,13 +9,16 @@
 //! |---|---|
 //! | `00000000000000000001.log` … | The segments, by sequence number |
 //! | `vote` | The node's vote |
-//! | `committed` | The last known commit position |
+//! | `committed` | The last known commit position, and a lower bound for the end of the log |
 
+mod completeness;
 mod error;
 mod files;
 mod memory;
 mod metrics;
+mod offline;
 mod page;
+mod positions;
 mod record;
 mod recover;
 mod segment;
@@ -35,13 +38,16 @@ use parking_lot::Mutex;
 
 pub use error::Error;
 pub use metrics::LogMetrics;
+pub use offline::{Salvaged, lost_end, lost_vote, salvage, saved_commit, set_aside};
 pub use page::{PageDamaged, read_page, write_page};
 pub use record::Record;
 pub use vote::Vote;
 
 use crate::{format, limits};
+use completeness::Expected;
 use files::Files;
 use memory::{Extent, Found, Memory};
+use positions::Positions;
 use record::{Decoded, Frame};
 use slots::Slots;
 use writer::{Operation, Writer};
@@ -85,6 +91,19 @@ pub struct LogOptions {
     pub cache_bytes: usize,
 }
 
+impl LogOptions {
+    fn check(self) -> Result<(), Error> {
+        let (min, max) = (limits::LOG_SEGMENT_BYTES_MIN, limits::LOG_SEGMENT_BYTES_MAX);
+        if (min..=max).contains(&self.segment_bytes) {
+            return Ok(());
+        }
+        Err(Error::Options(format!(
+            "a segment size of {} bytes is out of range: use {min} to {max}",
+            self.segment_bytes
+        )))
+    }
+}
+
 impl Default for LogOptions {
     fn default() -> Self {
         LogOptions {
@@ -113,8 +132,11 @@ struct Shared {
     memory: Arc<Mutex<Memory>>,
     operations: mpsc::UnboundedSender<Operation>,
     metrics: Arc<LogMetrics>,
-    vote: Mutex<(Slots, Option<Vote>)>,
-    committed: Mutex<(Slots, Option<(Index, Term)>)>,
+    vote_file: Mutex<Slots>,
+    /// It has its own lock, so that a reader never waits for the disk.
+    vote: Mutex<Option<Vote>>,
+    positions: Arc<Positions>,
+    disk: Arc<dyn Disk>,
 }
 
 impl std::fmt::Debug for Log {
@@ -139,23 +161,23 @@ impl Log {
         identity: Identity,
         options: LogOptions,
     ) -> Result<Opened, Error> {
-        let sizes = limits::LOG_SEGMENT_BYTES_MIN..=limits::LOG_SEGMENT_BYTES_MAX;
-        if !sizes.contains(&options.segment_bytes) {
-            return Err(Error::Options(format!(
-                "a segment size of {} bytes is out of range: use {} to {}",
-                options.segment_bytes,
-                sizes.start(),
-                sizes.end()
-            )));
-        }
+        options.check()?;
         let disk = &*environment.disk;
         create_directory(disk, directory)?;
-        let mut recovered = recover::recover(disk, directory, identity, options.cache_bytes)?;
+        let positions = Arc::new(Positions::open(disk, directory, identity)?);
+        let expected = Expected {
+            tail: positions.tail(),
+            length_min: options.segment_bytes.min(limits::LOG_SEGMENT_BYTES_RELEASED_MIN),
+        };
+        let mut recovered = recover::recover(disk, directory, identity, options.cache_bytes, expected)?;
         if recovered.memory.last().is_some() {
             require_vote(disk, directory)?;
         }
-        let vote = open_vote(disk, directory, identity, &mut recovered.warnings)?;
-        let committed = open_committed(disk, directory, identity)?;
+        let (vote_file, vote) = open_vote(disk, directory, identity, &mut recovered.warnings)?;
+        if let Some(current) = &recovered.current {
+            positions.set_tail(current.tail());
+            positions.sync().map_err(Error::disk(directory))?;
+        }
         // An earlier process may have created these files and stopped before it synced their names.
         disk.sync_dir(directory).map_err(Error::disk(directory))?;
 
@@ -170,6 +192,7 @@ impl Log {
             memory: memory.clone(),
             queue,
             files,
+            positions: positions.clone(),
             identity,
             segment_bytes: options.segment_bytes,
             current: recovered.current,
@@ -184,8 +207,10 @@ impl Log {
             memory,
             operations,
             metrics,
+            vote_file: Mutex::new(vote_file),
             vote: Mutex::new(vote),
-            committed: Mutex::new(committed),
+            positions,
+            disk: environment.disk.clone(),
         };
         Ok(Opened {
             log: Log {
@@ -299,12 +324,22 @@ impl Log {
         }
     }
 
+    /// Like [`Log::read`], but never blocks. Returns `None` unless the record at `from` is cached.
+    #[must_use]
+    pub fn read_cached(&self, from: Index, to: Index, bytes_max: usize) -> Option<Vec<Record>> {
+        match self.shared.memory.lock().find(from, to, bytes_max) {
+            Ok(Found::Records(records)) => Some(records),
+            Ok(Found::Nothing | Found::Extent(_)) | Err(_) => None,
+        }
+    }
+
     /// Rereads every segment from disk, bypassing the record cache, and verifies each record. Blocks.
     ///
     /// # Errors
     /// Returns [`Error::Damaged`] for a corrupt record, [`Error::Format`] for a corrupt segment header, or
     /// [`Error::Disk`].
     pub fn check(&self) -> Result<(), Error> {
+        self.check_files()?;
         let segments = self.shared.memory.lock().segments();
         for (path, file, salt, end) in segments {
             let bytes = file.read_vec_at(end as usize, 0).map_err(Error::disk(&path))?;
@@ -314,6 +349,33 @@ impl Log {
             segment::scan_full(&bytes, salt, end).map_err(|damage| damage.in_file(&path))?;
         }
         Ok(())
+    }
+
+    /// Checks that no segment was deleted, which neither reads nor writes of an open file show. Rewrites a damaged vote file from
+    /// memory. Blocks.
+    ///
+    /// # Errors
+    /// Returns [`Error::Format`] for a deleted segment, or [`Error::Disk`].
+    pub fn check_files(&self) -> Result<(), Error> {
+        let paths = || {
+            Vec::from_iter(
+                self.shared
+                    .memory
+                    .lock()
+                    .segments()
+                    .into_iter()
+                    .map(|segment| segment.0),
+            )
+        };
+        for path in paths() {
+            // A purge may have deleted the segment meanwhile.
+            if !self.shared.disk.exists(&path).map_err(Error::disk(&path))? && paths().contains(&path) {
+                return Err(format::LOG_SEGMENT.unreadable(&path, "the file was deleted").into());
+            }
+        }
+        let mut file = self.shared.vote_file.lock();
+        self.read_vote()
+            .map_or(Ok(()), |vote| file.restore(&*self.shared.disk, &vote.to_value()))
     }
 
     /// Returns the index of the first record, or of the next record if the log is empty.
@@ -389,16 +451,16 @@ impl Log {
     /// # Errors
     /// After an I/O error, it is unknown whether the vote was saved, so the node must stop.
     pub fn save_vote(&self, vote: Vote) -> io::Result<()> {
-        let mut guard = self.shared.vote.lock();
-        guard.0.save(&vote.to_value(), true)?;
-        guard.1 = Some(vote);
-        Ok(())
+        let mut file = self.shared.vote_file.lock();
+        file.save(&vote.to_value(), true)?;
+        *self.shared.vote.lock() = Some(vote);
+        file.duplicate(&vote.to_value())
     }
 
     /// Returns the most recently saved vote.
     #[must_use]
     pub fn read_vote(&self) -> Option<Vote> {
-        self.shared.vote.lock().1
+        *self.shared.vote.lock()
     }
 
     /// Saves the commit position without syncing it. After a crash, the log may have an older position, or none.
@@ -406,22 +468,41 @@ impl Log {
     /// # Errors
     /// Returns any I/O error.
     pub fn save_committed(&self, committed: Option<(Index, Term)>) -> io::Result<()> {
-        let mut guard = self.shared.committed.lock();
-        guard.0.save(&vote::committed_to_value(committed), false)?;
-        guard.1 = committed;
-        Ok(())
+        self.set_committed(committed);
+        self.write_committed()
+    }
+
+    /// Sets the commit position in memory. It is saved by [`Log::write_committed`], and at shutdown.
+    pub fn set_committed(&self, committed: Option<(Index, Term)>) {
+        self.shared.positions.set_committed(committed);
+    }
+
+    /// Saves the commit position without syncing it, if it has changed. Blocks.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub fn write_committed(&self) -> io::Result<()> {
+        self.shared.positions.write()
+    }
+
+    /// Writes, syncs and reads the commit position, which shows that the disk responds. Blocks.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub fn probe_disk(&self) -> io::Result<()> {
+        self.shared.positions.sync()
     }
 
     /// Returns whether the log has ever recorded any of its records as committed.
     #[must_use]
     pub fn knew_committed(&self) -> bool {
-        self.shared.committed.lock().1.is_some()
+        self.shared.positions.committed().is_some()
     }
 
     /// Returns the saved commit position, clamped to the range from the last purged record to the last record.
     #[must_use]
     pub fn read_committed(&self) -> Option<(Index, Term)> {
-        let committed = self.shared.committed.lock().1;
+        let committed = self.shared.positions.committed();
         let memory = self.shared.memory.lock();
         let (index, term) = committed.max(memory.purged())?;
         let (last, last_term) = memory.last()?;
@@ -471,30 +552,6 @@ pub fn begin(disk: &(dyn Disk + 'static), directory: &Path, identity: Identity) 
         }
         opened => opened.map(drop),
     }
-}
-
-/// Deletes all records and the commit position of a log that is not open. The vote is retained if it is readable.
-///
-/// # Errors
-/// Returns [`Error::Disk`] on an I/O error, or [`Error::Format`] if the vote belongs to another node.
-pub fn discard_records(disk: &(dyn Disk + 'static), directory: &Path, identity: Identity) -> Result<(), Error> {
-    if !disk.exists(directory).map_err(Error::disk(directory))? {
-        return Ok(());
-    }
-    for entry in disk.list(directory).map_err(Error::disk(directory))? {
-        if segment::sequence_of(&entry.path).is_some() {
-            disk.remove_file(&entry.path).map_err(Error::disk(&entry.path))?;
-        }
-    }
-    let committed = directory.join("committed");
-    if disk.exists(&committed).map_err(Error::disk(&committed))? {
-        slots::discard(disk, &committed)?;
-    }
-    let vote = directory.join(VOTE_FILE);
-    if let Err(Error::Format(format::Error::Unreadable { .. })) = Slots::open(disk, &vote, format::VOTE, identity) {
-        slots::discard(disk, &vote)?;
-    }
-    disk.sync_dir(directory).map_err(Error::disk(directory))
 }
 
 /// Fails an operation that could not be sent because the worker has exited.
@@ -566,25 +623,10 @@ fn open_vote(
             path.display()
         ));
     }
+    if let Some(value) = &opened.value {
+        opened.slots.duplicate(value).map_err(Error::disk(&path))?;
+    }
     Ok((opened.slots, opened.value.as_ref().map(Vote::from_value)))
-}
-
-/// Opens the commit position file. Losing the position is safe, so an unreadable file is recreated.
-fn open_committed(
-    disk: &(dyn Disk + 'static),
-    directory: &Path,
-    identity: Identity,
-) -> Result<(Slots, Option<(Index, Term)>), Error> {
-    let path = directory.join("committed");
-    let opened = match Slots::open(disk, &path, format::COMMITTED, identity) {
-        Err(Error::Format(format::Error::Unreadable { .. })) => {
-            slots::discard(disk, &path)?;
-            Slots::open(disk, &path, format::COMMITTED, identity)?
-        }
-        other => other?,
-    };
-    let committed = opened.value.as_ref().and_then(vote::committed_from_value);
-    Ok((opened.slots, committed))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use environment::{Disk, File};
 
+use super::completeness::{Expected, Unused};
 use super::memory::{Memory, Segment};
 use super::record::{Frame, Tag};
 use super::segment::{self, HEADER_BYTES, Header, Scan};
@@ -34,16 +35,18 @@ struct LoadedSegment {
     header: Header,
 }
 
-/// Replays all segments in `directory` in order, and repairs the effects of a crash.
+/// Replays all segments in `directory` in order, and repairs the effects of a crash. A damaged log is left unchanged.
 pub(super) fn recover(
     disk: &dyn Disk,
     directory: &Path,
     identity: Identity,
     cache_bytes: usize,
+    expected: Expected,
 ) -> Result<Recovered, Error> {
     let mut warnings = Vec::new();
     let mut sequences = list(disk, directory)?;
-    drop_unused(disk, directory, identity, &mut sequences, &mut warnings)?;
+    let unused = split_unused(disk, directory, identity, &mut sequences, &mut warnings)?;
+    expected.check_unused(directory, sequences.last().copied().unwrap_or(0), &unused)?;
     let leftover = split_leftovers(directory, &mut sequences);
     let mut recovered = Recovered {
         memory: Memory::new(cache_bytes),
@@ -68,10 +71,18 @@ pub(super) fn recover(
         let scan = scan.map_err(|damage| damage.in_file(&found.path))?;
         replay(&mut recovered, &found, salt, &scan)?;
         if next.is_none() {
+            let warning = expected.check_last(&found.path, found.sequence, found.bytes.len(), &scan)?;
+            recovered.warnings.extend(warning);
+            check_begin(directory, &recovered.memory, begins_late)?;
             recovered.current = Some(repair_tail(&found, salt, &scan, &mut recovered)?);
         }
     }
-    check_begin(directory, &recovered.memory, begins_late)?;
+    // Newest first, so that a crash leaves no gap.
+    for segment in unused.iter().rev() {
+        let path = segment::path(directory, segment.sequence);
+        disk.remove_file(&path).map_err(Error::disk(&path))?;
+        disk.sync_dir(directory).map_err(Error::disk(directory))?;
+    }
     let purged = recovered
         .memory
         .purged()
@@ -98,14 +109,15 @@ pub(super) fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<u64>, Error>
     Ok(sequences)
 }
 
-/// Deletes the trailing segments that were preallocated but never used, or whose first write was torn.
-fn drop_unused(
+/// Splits off the trailing segments that were preallocated but never used, or whose first write was torn.
+fn split_unused(
     disk: &dyn Disk,
     directory: &Path,
     identity: Identity,
     sequences: &mut Vec<u64>,
     warnings: &mut Vec<String>,
-) -> Result<(), Error> {
+) -> Result<Vec<Unused>, Error> {
+    let mut unused = Vec::new();
     while let Some(sequence) = sequences.last().copied() {
         let path = segment::path(directory, sequence);
         // Evict the file from the page cache. If an earlier process zeroed a torn tail and its fsync failed, the cached
@@ -115,7 +127,7 @@ fn drop_unused(
         let used = bytes.iter().any(|byte| *byte != 0);
         if used {
             match Header::decode(&bytes, &path, identity, sequence) {
-                Ok(_) => return Ok(()),
+                Ok(_) => break,
                 Err(error @ format::Error::Unreadable { .. }) => {
                     if segment::durable_beyond(&bytes, segment::salt(identity, sequence), 0) {
                         return Err(error.into());
@@ -129,11 +141,17 @@ fn drop_unused(
                 Err(error) => return Err(error.into()),
             }
         }
-        disk.remove_file(&path).map_err(Error::disk(&path))?;
-        disk.sync_dir(directory).map_err(Error::disk(directory))?;
+        unused.insert(
+            0,
+            Unused {
+                sequence,
+                length: bytes.len(),
+                is_blank: !used,
+            },
+        );
         sequences.pop();
     }
-    Ok(())
+    Ok(unused)
 }
 
 /// Retains the last contiguous run of `sequences`, and returns the paths of the segments before it. Those segments were
@@ -159,7 +177,7 @@ fn load(disk: &dyn Disk, directory: &Path, identity: Identity, sequence: u64) ->
     })
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> Result<(Arc<dyn File>, Vec<u8>), Error> {
+pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<(Arc<dyn File>, Vec<u8>), Error> {
     let file: Arc<dyn File> = Arc::from(disk.open(path).map_err(Error::disk(path))?);
     let length = file.len().map_err(Error::disk(path))?;
     if u32::try_from(length).is_err() {
@@ -219,6 +237,8 @@ fn repair_tail(found: &LoadedSegment, salt: u32, scan: &Scan, recovered: &mut Re
     }
     found.file.sync_data().map_err(Error::disk(&found.path))?;
     Ok(Current {
+        sequence: found.sequence,
+        length: found.bytes.len() as u32,
         file: found.file.clone(),
         salt,
         end: scan.end.max(HEADER_BYTES as u32),

@@ -5,7 +5,8 @@
 //! count (8), the value (64), zero padding, and at offset 508 the CRC-32C of all preceding bytes.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use environment::{Disk, File};
 use machine::{ClusterId, NodeId};
@@ -23,7 +24,8 @@ pub(super) type Value = [u8; 64];
 
 /// An open two-slot file.
 pub(super) struct Slots {
-    file: Box<dyn File>,
+    path: PathBuf,
+    file: Arc<dyn File>,
     format: Format,
     identity: Identity,
     count: u64,
@@ -55,6 +57,10 @@ impl Slots {
         }
         let file = disk.open(path).map_err(|error| format.io_error(path, &error))?;
         let bytes = file.read_vec_at(SLOT_BYTES * 2, 0).map_err(Error::disk(path))?;
+        // The file is created atomically with both slots, so no crash shortens it.
+        if bytes.len() < SLOT_BYTES * 2 {
+            return Err(format.unreadable(path, "it is too short").into());
+        }
         let mut newest = None;
         let mut problem = None;
         for bytes in bytes.chunks(SLOT_BYTES) {
@@ -73,7 +79,8 @@ impl Slots {
             .and_then(|()| file.sync_data())
             .map_err(Error::disk(path))?;
         let slots = Slots {
-            file,
+            path: path.to_owned(),
+            file: file.into(),
             format,
             identity,
             count,
@@ -83,8 +90,41 @@ impl Slots {
         Ok(Opened {
             slots,
             value,
-            torn: problem.is_some() || bytes.len() < SLOT_BYTES * 2,
+            torn: problem.is_some(),
         })
+    }
+
+    pub(super) fn file(&self) -> Arc<dyn File> {
+        self.file.clone()
+    }
+
+    /// Copies the durable `value` to the older slot, so that corruption of one slot cannot bring back an earlier value. The copy
+    /// needs no sync, because it is the next slot to be overwritten.
+    pub(super) fn duplicate(&self, value: &Value) -> io::Result<()> {
+        let bytes = slot(&self.format, self.identity, self.count, value);
+        self.file.write_all_at(&bytes, slot_offset(self.count + 1))
+    }
+
+    /// Replaces the file unless both slots contain the current `value`.
+    pub(super) fn restore(&mut self, disk: &(dyn Disk + 'static), value: &Value) -> Result<(), Error> {
+        let expected = slot(&self.format, self.identity, self.count, value).repeat(2);
+        if disk
+            .read_whole(&self.path, expected.len())
+            .is_ok_and(|bytes| bytes == expected)
+        {
+            return Ok(());
+        }
+        tracing::warn!(file = %self.path.display(), "the file is damaged or missing; rewriting it from memory");
+        // Open the file before the rename, so that no failure leaves later writes going to the replaced file.
+        let temporary = self.path.with_extension("restored");
+        let file = disk
+            .write_whole(&temporary, &expected)
+            .and_then(|()| disk.open(&temporary))
+            .map_err(Error::disk(&temporary))?;
+        disk.rename(&temporary, &self.path).map_err(Error::disk(&self.path))?;
+        self.file = file.into();
+        disk.sync_dir(self.path.parent().unwrap_or(&self.path))
+            .map_err(Error::disk(&self.path))
     }
 
     /// Writes a value to the older slot.
@@ -131,9 +171,6 @@ enum Fault {
 }
 
 fn decode(bytes: &[u8], format: &Format, identity: Identity, file: &Path) -> Result<(u64, Value), Fault> {
-    if bytes.len() < SLOT_BYTES {
-        return Err(Fault::Torn(format.unreadable(file, "it is too short")));
-    }
     let known = format.check_header(&bytes[..SLOT_BYTES], file);
     if crc32c::crc32c(&bytes[..CHECKSUM_AT]) != u32_at(bytes, CHECKSUM_AT) {
         let problem = format.unreadable(file, "its checksum does not match");

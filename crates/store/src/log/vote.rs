@@ -1,6 +1,6 @@
-//! The encoding of the Raft state that is stored next to the records: the vote and the commit position.
+//! The encoding of the node's vote.
 
-use machine::{Index, NodeId, Term};
+use machine::{NodeId, Term};
 
 use super::record::u64_at;
 use super::slots::Value;
@@ -33,18 +33,4 @@ impl Vote {
             committed: value[17] != 0,
         }
     }
-}
-
-pub(super) fn committed_to_value(committed: Option<(Index, Term)>) -> Value {
-    let mut value = [0; 64];
-    if let Some((index, term)) = committed {
-        value[..8].copy_from_slice(&index.0.to_le_bytes());
-        value[8..16].copy_from_slice(&term.0.to_le_bytes());
-        value[16] = 1;
-    }
-    value
-}
-
-pub(super) fn committed_from_value(value: &Value) -> Option<(Index, Term)> {
-    (value[16] != 0).then(|| (Index(u64_at(value, 0)), Term(u64_at(value, 8))))
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::files::Files;
 use super::memory::{Memory, Segment};
 use super::metrics::LogMetrics;
+use super::positions::{Positions, Tail};
 use super::record::{Frame, Tag, frame_bytes};
 use super::segment::{self, HEADER_BYTES, Header};
 use super::{Flushed, Identity, Record};
@@ -35,12 +36,30 @@ pub(super) struct Current {
     pub end: u32,
     /// The number of bytes that are known to be durable.
     pub durable: u32,
+    pub sequence: u64,
+    /// The length of the file. Only the first round can increase it.
+    pub length: u32,
+}
+
+impl Current {
+    pub fn tail(&self) -> Tail {
+        Tail {
+            sequence: self.sequence,
+            end: self.durable,
+            length: self.length,
+        }
+    }
+
+    fn fits(&self, bytes: usize, segment_bytes: u32) -> bool {
+        self.end as usize + bytes <= self.length.min(segment_bytes) as usize
+    }
 }
 
 pub(super) struct Writer {
     pub memory: Arc<Mutex<Memory>>,
     pub queue: mpsc::UnboundedReceiver<Operation>,
     pub files: Files,
+    pub positions: Arc<Positions>,
     pub identity: Identity,
     pub segment_bytes: u32,
     pub current: Option<Current>,
@@ -91,6 +110,8 @@ impl Writer {
     /// Closes the queue, fails the operations that are still queued, and stops the file worker.
     async fn end(mut self, done: oneshot::Sender<()>) {
         self.queue.close();
+        // An older commit position is safe.
+        self.positions.write().ok();
         let mut also = Vec::new();
         while let Some(operation) = self.queue.recv().await {
             match operation.into_flushed() {
@@ -160,6 +181,16 @@ impl Writer {
         self.metrics.round(&placed, self.buffer.len(), started, written, synced);
         current.end = start + self.buffer.len() as u32;
         current.durable = current.end;
+        debug_assert!(
+            fresh.is_some() || current.end <= current.length,
+            "only its first round grows a segment"
+        );
+        current.length = current.length.max(current.end);
+        self.positions.set_tail(current.tail());
+        if fresh.is_some() {
+            // The loss of this segment must be detectable before any of its records is acknowledged.
+            self.positions.sync()?;
+        }
         self.buffer.clear();
         self.buffer.shrink_to(LOG_ROUND_BYTES);
 
@@ -188,11 +219,17 @@ impl Writer {
     /// new segment's header.
     async fn rotate_if_full(&mut self, first: Option<Index>, bytes: usize) -> io::Result<Option<Segment>> {
         if let Some(current) = &self.current
-            && (current.end as usize + bytes <= self.segment_bytes as usize)
+            && current.fits(bytes, self.segment_bytes)
         {
             return Ok(None);
         }
         let prepared = self.files.prepared().await?;
+        debug_assert!(
+            self.current
+                .as_ref()
+                .is_none_or(|current| current.sequence + 1 == prepared.sequence),
+            "segments are numbered consecutively"
+        );
         let header = Header {
             identity: self.identity,
             sequence: prepared.sequence,
@@ -209,6 +246,8 @@ impl Writer {
             salt,
             end: HEADER_BYTES as u32,
             durable: 0,
+            sequence: prepared.sequence,
+            length: self.segment_bytes,
         });
         if let Some(full) = full {
             self.files.evict(full.file);
@@ -224,7 +263,7 @@ impl Writer {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let space = current.end as usize + frame_bytes(0) <= self.segment_bytes as usize;
+        let space = current.fits(frame_bytes(0), self.segment_bytes);
         if !space || current.durable < current.end {
             return Ok(());
         }

@@ -85,8 +85,8 @@ impl Code {
                      --allowed-hosts. A proxy on a gateway's machine must rewrite the Host header instead."
             }
             Code::DiskDamaged => {
-                "Usually no action is needed, because the node rebuilds its state and streams automatically. If \
-                     its log is damaged, it stops: run seachange rebuild and start it again."
+                "Usually no action is needed, because the node rebuilds its data from the other members. If that is \
+                     not possible, its log names the remedy."
             }
             Code::DiskFull => {
                 "Free space on the node's disk; the node then accepts writes again automatically. You can still \

@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use super::coverage::Coverage;
 use super::{UPLOAD_INTERVAL, Uploader};
 use crate::backup::{Error, History, Page};
-use crate::members::recovery::SKIPPED_TERMS;
+use crate::limits::SKIPPED_TERMS;
 use crate::state::applied_state::AppliedSummary;
 
 /// The size of the records in a full page.

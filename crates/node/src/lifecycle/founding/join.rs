@@ -7,7 +7,7 @@ use machine::{ClusterId, NodeId, UNNAMED};
 
 use super::survey::hello;
 use crate::lifecycle::node::Config;
-use crate::limits::PEER_CALL_TIMEOUT;
+use crate::limits::{PEER_CALL_TIMEOUT, PEER_PROPOSE_TIMEOUT};
 use crate::peer;
 use crate::peer::frames::{self, CallFailure, Frame, Kind};
 use crate::peer::messages::Proposed;
@@ -88,7 +88,13 @@ async fn exchange(
     body: Vec<u8>,
 ) -> Result<Frame, CallFailure> {
     let call = frames::exchange(stream, Frame::new(kind, 1, body));
-    let reply = timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    // A join commits up to three entries in sequence.
+    let limit = if kind == Kind::Join {
+        2 * PEER_PROPOSE_TIMEOUT
+    } else {
+        PEER_CALL_TIMEOUT
+    };
+    let reply = timeout(environment, limit, call).await;
     let reply = reply.map_err(|_| CallFailure::new("the request timed out"))?;
     let reply = reply.map_err(CallFailure::new)?;
     reply.ok_or_else(|| CallFailure::new("the connection was closed"))

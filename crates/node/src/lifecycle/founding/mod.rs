@@ -6,7 +6,7 @@
 
 mod compat;
 mod decision;
-mod join;
+pub(super) mod join;
 pub(super) mod survey;
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use environment::{Environment, Instant, Listener};
 use machine::{ClusterId, NodeId};
 use tracing::{info, warn};
 
-use super::node::{Config, FoundingRefusal, StartError};
+use super::node::{Config, FoundingRefusal, StartError, Wait};
 use crate::peer::empty_node::EmptyNode;
 use crate::peer::seed::Seed;
 use crate::peer::startup_listener::StartupListener;
@@ -136,9 +136,7 @@ impl Newcomer<'_> {
                         warn!(reason, "this node is waiting to join or found a cluster");
                         reported_at = now;
                     }
-                    if let Some(report_wait) = &self.config.report_wait {
-                        report_wait(&reason);
-                    }
+                    self.config.report(Wait::Cluster(reason.clone()));
                     reported = reason;
                 }
             }

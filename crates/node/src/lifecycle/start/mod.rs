@@ -2,6 +2,7 @@
 
 mod open;
 mod private;
+mod repair;
 mod stale_copy_check;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use super::supervision::{self, STOP_TIME_MAX};
 use crate::apps::module_cache::{CacheLimits, ModuleCache};
 use crate::backup::pause;
 use crate::backup::upload::BackupProgress;
+use crate::health::Vitals;
 use crate::limits::{CHECKPOINT_APPLYING, DIRTY_CHECKPOINTS_MAX};
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
@@ -162,7 +164,13 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
     let environment = handle.leader.environment();
     Server {
         peers: handle.leader.peers().clone(),
-        raft: PeerService::new(handle.group.clone(), lifecycle.clone(), handle.disk_space.clone()),
+        raft: PeerService::new(
+            handle.group.clone(),
+            lifecycle.clone(),
+            handle.disk_space.clone(),
+            handle.log.clone(),
+            handle.applied_state.clone(),
+        ),
         calls: Arc::new(PeerCallHandler {
             cluster: handle.clone(),
             group: handle.group.clone(),
@@ -172,6 +180,7 @@ fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
             environment: environment.clone(),
             followers: handle.followers.clone(),
             fitness: handle.fitness.clone(),
+            vitals: handle.vitals.clone(),
         }),
         stop: handle.applied_state.clone(),
     }
@@ -210,7 +219,7 @@ async fn start_applying(
     flushed.set(log.flushed().unwrap_or_default());
     let group = GroupParts {
         peers: peers.clone(),
-        log: log.clone(),
+        lifecycle: lifecycle.clone(),
         flushed: flushed.clone(),
         queue: queue.clone(),
         applied: log.term_at(applied).map(|term| (applied, term)),
@@ -354,6 +363,7 @@ fn start_handle(
         maintenance: applying.maintenance.clone(),
         copies,
         leader: leader.clone(),
+        vitals: vitals(applying, applied_state, &disk_space),
         disk_space,
         metrics,
         log: applying.log.clone(),
@@ -369,6 +379,17 @@ fn start_handle(
                 environment.clock.now(),
             ))
         }),
+    })
+}
+
+fn vitals(applying: &Applying, applied_state: &Arc<AppliedState>, disk_space: &DiskSpace) -> Arc<Vitals> {
+    Arc::new(Vitals {
+        group: applying.group.clone(),
+        log: applying.log.clone(),
+        applied_state: applied_state.clone(),
+        maintenance: applying.maintenance.clone(),
+        disk_space: disk_space.clone(),
+        observations: Mutex::default(),
     })
 }
 

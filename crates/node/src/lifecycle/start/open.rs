@@ -4,29 +4,25 @@ use std::path::Path;
 
 use environment::channel::mpsc;
 use environment::{Disk, Environment, FileLock, Listener};
-use futures::future::{Either, select};
 use machine::{Machine, NodeId, StateError};
 use store::durable;
 use store::format::identity::StoredIdentity;
 use store::format::{Repair, copied};
-use store::log::{self, Log};
+use store::log::Log;
 use store::state::{self, State};
 use store::streams::{self, Streams};
 use tracing::{info, warn};
 
+use super::repair::Repairs;
 use super::{private, stale_copy_check};
 use crate::lifecycle::identity;
-use crate::lifecycle::node::{Config, StartError};
+use crate::lifecycle::node::{Config, StartError, Wait};
 use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
 use crate::members::recovery;
-use crate::peer;
-use crate::peer::frames::{Dismissed, Hello};
-use crate::state::lifecycle::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
+use crate::state::lifecycle::{ExitReason, Lifecycle, unusable};
 use crate::state::shared_state::SharedState;
 use crate::storage::checkpoint::{self, Plan};
-use crate::storage::repair::{
-    Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, RepairError, install, rebuild,
-};
+use crate::storage::repair::{OpenBackend, RepairContext, RepairError};
 use crate::storage::replay_retention::ReplayRetention;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 
@@ -55,11 +51,25 @@ pub struct Opened {
 }
 
 /// The reason that the stores could not be opened.
-enum OpenError {
+pub(super) enum OpenError {
+    /// The log is corrupt or incomplete.
+    LogDamaged(String),
+    /// The other members lack entries that this node knows to be committed.
+    Conflict(String),
     /// The state or the streams are corrupt and must be rebuilt.
     Damaged(String),
     /// An error that requires an operator.
     Other(StartError),
+}
+
+impl From<RepairError> for OpenError {
+    fn from(error: RepairError) -> OpenError {
+        match error {
+            RepairError::LogDamaged(reason) => OpenError::LogDamaged(reason),
+            RepairError::Conflict(reason) => OpenError::Conflict(reason),
+            RepairError::Storage(_) | RepairError::Peer(_) | RepairError::Unusable(_) => other(error),
+        }
+    }
 }
 
 fn other(error: impl std::fmt::Display) -> OpenError {
@@ -108,7 +118,7 @@ pub async fn open(
     private::restrict(&*disk, &config.data);
     wait_for_disk_space(config, environment).await;
     sync_data_directory(&*disk, &config.data)?;
-    let (identity, founding) = identity::load_or_create(config, environment, listener).await?;
+    let (mut identity, founding) = identity::load_or_create(config, environment, listener).await?;
     let read = Lifecycle::read(disk, &config.data);
     let (lifecycle, exit_reasons) = read.map_err(|error| StartError::Store(unusable(&error)))?;
     let context = RepairContext {
@@ -117,30 +127,18 @@ pub async fn open(
         identity: identity.into(),
         log: config.log,
         backend,
+        join: &config.join,
+        report_wait: &|reason| config.report(Wait::Repair(reason)),
     };
-    require_log(&context)?;
-    let mut rebuilt = 0;
-    let stores = loop {
-        repair(&context, &identity).await?;
-        match open_stores(config, &context).await {
-            Ok(stores) => break stores,
-            Err(OpenError::Other(error)) => return Err(error),
-            Err(OpenError::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
-                return Err(StartError::RebuildsExhausted(format!(
-                    "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
-                         ({}) is older than the one that wrote the data, or the disk is failing",
-                    env!("CARGO_PKG_VERSION")
-                )));
-            }
-            Err(OpenError::Damaged(reason)) => {
-                rebuilt += 1;
-                let repair = Some(Repair::Rebuild { reason });
-                lifecycle
-                    .update_metadata(|metadata| metadata.repair = repair)
-                    .map_err(StartError::store)?;
-            }
-        }
-    };
+    let stores = open_repaired(
+        Repairs {
+            config,
+            listener,
+            context,
+        },
+        &mut identity,
+    )
+    .await?;
     // An installed snapshot can have a higher level than the data that it replaced.
     let level = stores.shared.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
@@ -151,7 +149,7 @@ pub async fn open(
     }
     let opened = Opened {
         identity,
-        founding,
+        founding: founding && identity.node == NodeId(1),
         lifecycle,
         exit_reasons,
         stores,
@@ -159,33 +157,41 @@ pub async fn open(
     Ok((lock, opened))
 }
 
-/// Fails if the log is missing. Every node that has an identity also has a log. A node that lost its log has forgotten
-/// its vote and the entries that it acknowledged, so it must not vote again.
-fn require_log(context: &RepairContext<'_>) -> Result<(), StartError> {
-    let directory = context.lifecycle.data().join("log");
-    let exists = log::exists(&*context.environment.disk, &directory).map_err(StartError::store)?;
-    // A pending full rebuild from the other members may already have deleted the log.
-    if exists || matches!(context.lifecycle.metadata().repair, Some(Repair::RebuildAll { .. })) {
-        return Ok(());
+/// Opens the stores, and repairs the damage that it finds. A repair can change `identity`.
+async fn open_repaired(mut repairs: Repairs<'_>, identity: &mut StoredIdentity) -> Result<Stores, StartError> {
+    let (lifecycle, mut log_damage) = (repairs.context.lifecycle, None::<String>);
+    let mut rebuilt = 0;
+    loop {
+        let attempt = async {
+            repairs.hold_if_conflicting().await?;
+            repairs.replace_lost_vote(identity).await?;
+            if let Some(damage) = log_damage.take().or(repairs.lost_end()?) {
+                repairs.replace_log(&damage).await?;
+            }
+            repairs.run_pending().await?;
+            open_stores(repairs.config, &repairs.context).await
+        };
+        match attempt.await {
+            Ok(stores) => return Ok(stores),
+            Err(OpenError::Other(error)) => return Err(error),
+            Err(OpenError::Damaged(reason) | OpenError::LogDamaged(reason)) if rebuilt == REBUILDS_MAX => {
+                return Err(StartError::RebuildsExhausted(format!(
+                    "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
+                     ({}) is older than the one that wrote the data, or the disk is failing",
+                    env!("CARGO_PKG_VERSION")
+                )));
+            }
+            Err(OpenError::Damaged(reason)) => {
+                let repair = Some(Repair::Rebuild { reason });
+                lifecycle
+                    .update_metadata(|metadata| metadata.repair = repair)
+                    .map_err(StartError::store)?;
+            }
+            Err(OpenError::LogDamaged(reason)) => log_damage = Some(reason),
+            Err(OpenError::Conflict(reason)) => lifecycle.record_conflict(&reason).map_err(StartError::store)?,
+        }
+        rebuilt += 1;
     }
-    Err(lost_log(context))
-}
-
-fn lost_log(context: &RepairContext<'_>) -> StartError {
-    let data = context.lifecycle.data();
-    let reason = format!(
-        "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \
-             log, so it must not vote without them: acknowledged commands could be lost. If the files were moved, \
-             move them back. Otherwise, add the node as a new member, with an empty directory (--data) and the peer \
-             address of a member (--join)",
-        data.display(),
-        context.identity.node
-    );
-    StartError::LogMissing(if context.lifecycle.knows_others(context.identity.node) {
-        report_log_damage(data, &reason)
-    } else {
-        format!("{reason}; or restore a backup (seachange restore)")
-    })
 }
 
 /// Runs the checks that must pass before this node serves. Most of them consult the other members.
@@ -285,54 +291,8 @@ async fn wait_for_disk_space(config: &Config, environment: &Environment) {
     }
 }
 
-/// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
-async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
-    let hello = Hello::new(identity.cluster, identity.node);
-    let dismissed = wait_for_removal(context, &hello);
-    let repairing = run_pending_repair(context, &hello);
-    futures::pin_mut!(repairing, dismissed);
-    match select(repairing, dismissed).await {
-        Either::Left((done, _)) => done.map_err(StartError::store),
-        Either::Right((reason, _)) => Err(StartError::Removed(removal(&reason, context.lifecycle.data()))),
-    }
-}
-
-/// Completes when a member reports that this node was removed from the cluster. A removed node can never obtain a
-/// snapshot.
-async fn wait_for_removal(context: &RepairContext<'_>, hello: &Hello) -> String {
-    loop {
-        context.environment.sleep(REBUILD_RETRY).await;
-        for address in context.lifecycle.metadata().peers.values() {
-            let called = peer::connect(context.environment, address, hello).await;
-            let reason = called.err().and_then(|error| Dismissed::of(&error));
-            if let Some(reason) = reason {
-                return reason;
-            }
-        }
-    }
-}
-
-async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Result<(), RepairError> {
-    match context.lifecycle.metadata().repair {
-        None => Ok(()),
-        Some(Repair::Install) => {
-            let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
-            match install(context, &bundle, LogHandling::Keep).await {
-                Ok(_) => Ok(()),
-                // The existing data is unchanged, and the leader will offer its snapshot again.
-                Err(why) => {
-                    warn!(why = why.to_string(), "cannot install the received snapshot");
-                    Ok(context.lifecycle.update_metadata(|metadata| metadata.repair = None)?)
-                }
-            }
-        }
-        Some(Repair::Rebuild { reason }) => rebuild(context, hello, &reason, false).await,
-        Some(Repair::RebuildAll { reason }) => rebuild(context, hello, &reason, true).await,
-    }
-}
-
 async fn open_stores(config: &Config, context: &RepairContext<'_>) -> Result<Stores, OpenError> {
-    let opened = context.open_log().map_err(other)?;
+    let opened = context.open_log()?;
     for warning in opened.warnings {
         warn!("{warning}");
     }
@@ -368,15 +328,18 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
         )));
     }
     if log.last().is_none() && once_had_entries(context, log) {
-        return Err(OpenError::Other(lost_log(context)));
+        let reason = format!(
+            "the log in {} is missing its entries",
+            config.data.join("log").display()
+        );
+        return Err(OpenError::LogDamaged(reason));
     }
     // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
     if applied > last {
         let reason =
             format!("the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost");
-        let message = report_log_damage(&config.data, &reason);
-        return Err(OpenError::Other(StartError::LogTruncated(message)));
+        return Err(OpenError::LogDamaged(reason));
     }
     let streams = Streams::open_for(environment, &config.data.join("streams"), config.streams, &machine);
     let streams = streams.map_err(|error| match error {

@@ -41,7 +41,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub async fn run(self) {
+    pub async fn run(mut self) {
+        self.watch.report_rounds("migration health");
         let reports = &self.watch.state.cluster_reports;
         reports.publish(Findings::default());
         let (mut lags, mut probes, mut targets) = (LagTracker::default(), Probes::default(), Targets::default());

@@ -5,23 +5,26 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use environment::timeout;
+use environment::channel::oneshot;
+use environment::{Environment, timeout};
 use machine::{Index, NodeId, Term};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use store::log::{Flushed, Log, Vote as StoredVote};
+use store::log::{Flushed, Log, Record, Vote as StoredVote};
 use tracing::debug;
 
 use super::codec;
+use super::core_wait::CoreWait;
 use super::pacing::LogPositions;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
-use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
+use crate::limits::{APPEND_BYTES_MAX, APPEND_REQUEST_BYTES, LOG_STALL_MAX};
 use crate::metrics::Metrics;
 use crate::metrics::debug_log::ELECTION;
+use crate::state::lifecycle::Lifecycle;
 use crate::state::progress::Progress;
 use crate::storage::replay_retention::ReplayRetention;
 
-/// An adapter from [`Log`] to openraft's log storage traits.
+/// An adapter from [`Log`] to openraft's log storage traits. It never blocks its thread, which also serves heartbeats and clients.
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
@@ -31,11 +34,21 @@ pub struct LogStore {
     retained: ReplayRetention,
     metrics: Arc<Metrics>,
     pub(super) positions: Arc<LogPositions>,
+    pub(super) core_wait: Arc<CoreWait>,
+    environment: Environment,
+    lifecycle: Lifecycle,
 }
 
 impl LogStore {
     /// Creates the adapter for an open log.
-    pub fn new(log: Log, flushed: Arc<Progress>, retained: ReplayRetention, metrics: Arc<Metrics>) -> LogStore {
+    pub fn new(
+        environment: Environment,
+        lifecycle: Lifecycle,
+        flushed: Arc<Progress>,
+        retained: ReplayRetention,
+        metrics: Arc<Metrics>,
+    ) -> LogStore {
+        let log = retained.log().clone();
         flushed.advance(log.flushed().unwrap_or_default());
         LogStore {
             log,
@@ -43,36 +56,68 @@ impl LogStore {
             retained,
             metrics,
             positions: Arc::default(),
+            core_wait: Arc::default(),
+            environment,
+            lifecycle,
         }
     }
 
-    fn entries(&self, from: Index, to: Index, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        if from >= to {
-            return Ok(Vec::new());
+    /// Reads records, and reports damage. The outer error means that the disk did not respond.
+    async fn read(
+        &self,
+        from: Index,
+        to: Index,
+        bytes_max: usize,
+    ) -> io::Result<Result<Vec<Record>, store::log::Error>> {
+        if let Some(records) = self.log.read_cached(from, to, bytes_max) {
+            return Ok(Ok(records));
         }
-        let records = self.log.read(from, to, bytes_max).map_err(io::Error::other)?;
-        decoded(records)
+        let (lifecycle, node) = (self.lifecycle.clone(), self.metrics.node);
+        let report = move |error: &store::log::Error| {
+            if error.is_damage() {
+                lifecycle.log_damaged(node, &error.to_string());
+            }
+        };
+        self.on_worker("log-read", move |log| log.read(from, to, bytes_max).inspect_err(report))
+            .await
+    }
+
+    async fn on_worker<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce(&Log) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (log, (done, result)) = (self.log.clone(), oneshot::channel());
+        // The receiver is gone if the node is stopping.
+        self.environment
+            .spawn_worker(name, async move { drop(done.send(work(&log))) });
+        self.within_limit(async { result.await.map_err(io::Error::other) })
+            .await
     }
 
     /// Waits until every write submitted so far is durable, and fails if any of them failed.
-    ///
-    /// The Raft core is blocked meanwhile. A log that stays stalled therefore stops the node, which would otherwise keep
-    /// showing its old role without being able to act on it.
     async fn write_barrier(&self) -> io::Result<()> {
-        let environment = environment::with_current(Clone::clone);
-        let barrier = completion(|done| self.log.append(Vec::new(), done));
-        let result = timeout(&environment, LOG_STALL_MAX, barrier).await.unwrap_or_else(|_| {
-            let seconds = LOG_STALL_MAX.as_secs();
-            let message = format!("a write to the log did not finish within {seconds} s. Check the data disk");
-            Err(io::Error::new(io::ErrorKind::TimedOut, message))
-        });
+        self.within_limit(completion(|done| self.log.append(Vec::new(), done)))
+            .await
+    }
+
+    /// Waits for a disk operation that Raft depends on. If the disk stays hung, the error stops the node.
+    async fn within_limit<T>(&self, operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let result = timeout(&self.environment, LOG_STALL_MAX, operation)
+            .await
+            .unwrap_or_else(|_| {
+                let seconds = LOG_STALL_MAX.as_secs();
+                let message =
+                    format!("a read or write of the log did not finish within {seconds} s. Check the data disk");
+                Err(io::Error::new(io::ErrorKind::TimedOut, message))
+            });
         result.inspect_err(|_| self.flushed.close())
     }
 }
 
 /// Submits an operation to the log's writer and waits for its result.
 async fn completion(submit: impl FnOnce(Flushed)) -> io::Result<()> {
-    let (done, result) = environment::channel::oneshot::channel();
+    let (done, result) = oneshot::channel();
     // The receiver is gone if the node is stopping.
     submit(Box::new(move |result| drop(done.send(result))));
     result
@@ -80,7 +125,7 @@ async fn completion(submit: impl FnOnce(Flushed)) -> io::Result<()> {
         .unwrap_or_else(|_| Err(io::Error::other("the log has stopped")))
 }
 
-fn decoded(records: Vec<store::log::Record>) -> io::Result<Vec<Entry>> {
+fn decoded(records: Vec<Record>) -> io::Result<Vec<Entry>> {
     let entries = records.into_iter().map(codec::from_record);
     entries.map(|entry| entry.map_err(io::Error::other)).collect()
 }
@@ -104,7 +149,11 @@ impl RaftLogReader<Types> for LogStore {
         let (mut next, end) = (to_index(from).max(self.log.first()), to_index(to));
         let mut entries = Vec::new();
         while next < end {
-            let some = self.entries(next, end, APPEND_BYTES_MAX)?;
+            let some = decoded(
+                self.read(next, end, APPEND_BYTES_MAX)
+                    .await?
+                    .map_err(io::Error::other)?,
+            )?;
             if some.is_empty() {
                 // If a disk failure lost entries that Raft needs to apply, return the error so that Raft does not
                 // continue without them.
@@ -126,7 +175,7 @@ impl RaftLogReader<Types> for LogStore {
         if start >= to_index(end) {
             return Ok(Vec::new());
         }
-        match self.log.read(start, to_index(end), APPEND_BYTES_MAX) {
+        match self.read(start, to_index(end), APPEND_REQUEST_BYTES).await? {
             Err(store::log::Error::Purged { .. }) => Ok(Vec::new()),
             Err(error) => Err(io::Error::other(error)),
             Ok(records) => decoded(records),
@@ -161,6 +210,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.core_wait.begin(self.environment.clock.now());
         // openraft treats a saved vote as proof that all earlier writes are durable, and then acknowledges them to the leader.
         self.write_barrier().await?;
         let stored = StoredVote {
@@ -176,13 +226,18 @@ impl RaftLogStorage<Types> for LogStore {
             elected = vote.committed,
             "saving the term and vote"
         );
-        self.log.save_vote(stored).map_err(io::Error::other)
+        self.on_worker("vote", move |log| log.save_vote(stored)).await??;
+        let awaits_syncs = !vote.committed || stored.node == Some(self.metrics.node);
+        self.core_wait.end(self.environment.clock.now(), awaits_syncs);
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let committed = committed.as_ref().map(from_log_id);
         self.positions.record_commit(committed.unwrap_or_default().0);
-        self.log.save_committed(committed).map_err(io::Error::other)
+        // The applier writes the position.
+        self.log.set_committed(committed);
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -227,8 +282,19 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let last = last.map(|id| to_index(id.index));
+        // `HistoryGuard` rejects the requests that would cause this.
+        if let Some((committed, _)) = self
+            .log
+            .read_committed()
+            .filter(|(committed, _)| last < Some(*committed))
+        {
+            let reason = format!("the leader tried to replace the committed entry {committed}");
+            self.lifecycle.conflict(&reason);
+            return Err(io::Error::other(reason));
+        }
+        self.core_wait.begin(self.environment.clock.now());
         let flushed = self.flushed.clone();
-        completion(|done| {
+        let truncation = completion(|done| {
             let truncated = move |result: io::Result<()>| {
                 match &result {
                     Ok(()) => flushed.set(last.unwrap_or_default()),
@@ -238,13 +304,18 @@ impl RaftLogStorage<Types> for LogStore {
                 done(result);
             };
             self.log.truncate_after(last, Box::new(truncated));
-        })
-        .await
+        });
+        self.within_limit(truncation).await?;
+        self.core_wait.end(self.environment.clock.now(), false);
+        Ok(())
     }
 
     async fn purge(&mut self, through: LogId) -> Result<(), io::Error> {
         let (index, term) = from_log_id(&through);
-        completion(|done| self.retained.purge(index, term, done)).await
+        // Waiting for the sync would delay heartbeats. A purge that a crash undoes is harmless, and a failed one fails all later
+        // writes.
+        self.retained.purge(index, term, Box::new(drop));
+        Ok(())
     }
 }
 

@@ -32,8 +32,13 @@ fn open() -> (TempDir, LogStore) {
     let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
     let snapshot_store =
         SnapshotStore::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
-    let retained = ReplayRetention::new(log.clone(), snapshot_store, 0);
-    (directory, LogStore::new(log, Arc::default(), retained, metrics))
+    let retained = ReplayRetention::new(log, snapshot_store, 0);
+    let (lifecycle, _) =
+        crate::state::lifecycle::Lifecycle::read(environment.disk.clone(), directory.path()).expect("it opens");
+    (
+        directory,
+        LogStore::new(environment, lifecycle, Arc::default(), retained, metrics),
+    )
 }
 
 fn id(index: u64) -> LogId {
@@ -93,6 +98,21 @@ async fn failed_truncation_does_not_advance_flushed() {
     append(&mut store, 0..5).await;
     assert!(store.truncate_after(Some(id(2))).await.is_err());
     assert_eq!(store.flushed.get(), Index(0));
+}
+
+#[tokio::test]
+async fn committed_entry_is_not_truncated() {
+    let (directory, mut store) = open();
+    append(&mut store, 0..5).await;
+    store.save_committed(Some(id(3))).await.expect("saved");
+    store
+        .truncate_after(Some(id(3)))
+        .await
+        .expect("entry 4 is not committed");
+    assert!(store.truncate_after(Some(id(2))).await.is_err());
+    assert_eq!(store.log.last(), Some((Index(4), Term(1))));
+    assert!(directory.path().join("conflict").exists());
+    store.log.shutdown().await;
 }
 
 #[tokio::test]

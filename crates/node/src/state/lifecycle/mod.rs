@@ -14,6 +14,11 @@ use tracing::{error, info};
 
 use crate::limits::DISK_START_BYTES_MIN;
 
+/// The name of the file that describes a conflict with the cluster's history. While it exists, the node changes no data.
+pub const CONFLICT_FILE: &str = "conflict";
+/// The start of the reason of a full rebuild that no operator has ordered. The released metadata has no field for that.
+const AUTOMATIC: &str = "log damage: ";
+
 /// The reason that a rebuild could not be requested.
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {
@@ -22,7 +27,7 @@ pub enum RebuildError {
     #[error("{} is in use: stop the node first", .0.display())]
     InUse(PathBuf),
     #[error("{}: {}", .0.display(), .1)]
-    Lock(PathBuf, std::io::Error),
+    Disk(PathBuf, std::io::Error),
     /// The identity or the metadata cannot be read.
     #[error("{0}")]
     Unusable(String),
@@ -51,6 +56,8 @@ struct Shared {
     disk: Arc<dyn Disk>,
     data: PathBuf,
     metadata: Mutex<NodeMetadata>,
+    /// Held while the metadata is written, so that readers of `metadata` never wait for the disk.
+    writing: Mutex<()>,
     /// Free disk space in bytes at the last check.
     free: AtomicU64,
     exit_reasons: mpsc::UnboundedSender<ExitReason>,
@@ -71,6 +78,7 @@ impl Lifecycle {
             disk,
             data: data.to_owned(),
             metadata: Mutex::new(metadata),
+            writing: Mutex::default(),
             free: AtomicU64::new(u64::MAX),
             exit_reasons,
         };
@@ -105,14 +113,15 @@ impl Lifecycle {
     /// # Errors
     /// Fails on an I/O error, in which case the metadata is unchanged.
     pub fn update_metadata(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), store::format::Error> {
-        let mut current = self.0.metadata.lock();
+        let _writing = self.0.writing.lock();
+        let current = self.metadata();
         let mut changed = current.clone();
         change(&mut changed);
-        if *current == changed {
+        if current == changed {
             return Ok(());
         }
         metadata::write(&*self.0.disk, &self.0.data, &changed)?;
-        *current = changed;
+        *self.0.metadata.lock() = changed;
         Ok(())
     }
 
@@ -149,7 +158,7 @@ impl Lifecycle {
         let repair = Repair::Rebuild {
             reason: reason.to_owned(),
         };
-        self.end(match self.update_metadata(|metadata| metadata.repair = Some(repair)) {
+        self.end(match self.update_metadata(|metadata| request(metadata, repair)) {
             Ok(()) => ExitReason::Restart(format!("its data is damaged and must be rebuilt: {reason}")),
             Err(error) => ExitReason::Stop(format!("{reason}; recording the rebuild also failed: {error}")),
         });
@@ -179,16 +188,41 @@ impl Lifecycle {
         );
     }
 
-    /// Reports a corrupt log and stops the node. An operator must decide on a rebuild, because losing acknowledged
-    /// entries weakens the guarantees that the other nodes rely on.
-    pub fn log_damaged(&self, reason: &str) {
-        self.end(ExitReason::Stop(report_log_damage(&self.0.data, reason)));
+    /// Reports that the log of this node, `me`, is corrupt. The node restarts to be rebuilt, or stops if it is alone.
+    pub fn log_damaged(&self, me: NodeId, reason: &str) {
+        report_log_damage(reason);
+        if !self.knows_others(me) {
+            return self.end(ExitReason::Stop(unrepairable(&self.0.data, reason)));
+        }
+        self.end(
+            match self.update_metadata(|metadata| request_log_repair(metadata, reason)) {
+                Ok(()) => ExitReason::Restart(format!("its log is damaged and must be rebuilt: {reason}")),
+                Err(error) => ExitReason::Stop(format!("{reason}; recording the rebuild also failed: {error}")),
+            },
+        );
+    }
+
+    /// Reports that the cluster's history contradicts this node's committed entries. The node stops serving and keeps its files,
+    /// which may be the only copy of those entries.
+    pub fn conflict(&self, reason: &str) {
+        self.end(match self.record_conflict(reason) {
+            Ok(()) => ExitReason::Restart(reason.to_owned()),
+            Err(error) => ExitReason::Stop(format!("{reason}; recording the conflict also failed: {error}")),
+        });
+    }
+
+    /// Durably records a conflict. See [`CONFLICT_FILE`].
+    pub fn record_conflict(&self, reason: &str) -> std::io::Result<()> {
+        let _writing = self.0.writing.lock();
+        self.0
+            .disk
+            .write_whole(&self.0.data.join(CONFLICT_FILE), reason.as_bytes())
     }
 
     /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
         info!(%index, "received a snapshot; restarting to install it");
-        let recorded = self.update_metadata(|metadata| metadata.repair = Some(Repair::Install));
+        let recorded = self.update_metadata(|metadata| request(metadata, Repair::Install));
         self.end(match recorded {
             Ok(()) => ExitReason::Restart(format!("a snapshot at entry {index} must be installed")),
             Err(error) => ExitReason::Stop(error.to_string()),
@@ -250,18 +284,51 @@ pub fn unusable(error: &store::format::Error) -> String {
     }
 }
 
+/// Requests a repair, unless a full rebuild is pending, which includes it.
+fn request(metadata: &mut NodeMetadata, repair: Repair) {
+    if !matches!(metadata.repair, Some(Repair::RebuildAll { .. })) {
+        metadata.repair = Some(repair);
+    }
+}
+
+/// Requests the automatic repair of a damaged log.
+pub fn request_log_repair(metadata: &mut NodeMetadata, damage: &str) {
+    let reason = format!("{AUTOMATIC}{damage}");
+    request(metadata, Repair::RebuildAll { reason });
+}
+
+/// Returns whether an operator has ordered a rebuild, and has thereby accepted the loss of this node's data.
+pub fn is_rebuild_ordered(metadata: &NodeMetadata) -> bool {
+    matches!(&metadata.repair, Some(Repair::RebuildAll { reason }) if !reason.starts_with(AUTOMATIC))
+}
+
+/// Durably deletes the file `name` from the data directory, if it exists.
+pub fn remove_marker(disk: &dyn Disk, data: &Path, name: &str) -> std::io::Result<()> {
+    if !disk.exists(&data.join(name))? {
+        return Ok(());
+    }
+    disk.remove_file(&data.join(name))?;
+    disk.sync_dir(data)
+}
+
 fn knows_others(metadata: &NodeMetadata, me: NodeId) -> bool {
     metadata.peers.keys().any(|node| *node != me)
 }
 
-/// Logs that the log is corrupt or incomplete. Returns the exit message, which is `reason` followed by the remedy.
-pub fn report_log_damage(data: &Path, reason: &str) -> String {
+/// Logs that the log is corrupt or incomplete.
+pub fn report_log_damage(reason: &str) {
     error!(
         code = crate::log_code::LOG_DAMAGED,
-        reason, "this node's log is damaged; stopping"
+        reason, "this node's log is damaged: it does not serve or vote until it is repaired"
     );
+}
+
+/// Returns the exit message of a node that has a damaged log, and knows no other member.
+pub fn unrepairable(data: &Path, reason: &str) -> String {
     format!(
-        "{reason}; to copy all data from the other members, run: seachange rebuild --data {}, then start the node again",
+        "{reason}. This node knows no other member to repair its log from. If the files were moved, move them back. Otherwise, \
+         restore a backup (seachange restore), or keep the readable entries and lose the rest: seachange recover collect \
+         --accept-damaged-log --data {}",
         data.display()
     )
 }
@@ -277,7 +344,7 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
     let identity = identity.ok_or_else(|| RebuildError::NotDataDirectory(data.to_owned()))?;
     let _lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
         std::io::ErrorKind::WouldBlock => RebuildError::InUse(data.to_owned()),
-        _ => RebuildError::Lock(data.to_owned(), error),
+        _ => RebuildError::Disk(data.to_owned(), error),
     })?;
     let mut metadata = metadata::read(&**disk, data).map_err(unreadable)?;
     if !knows_others(&metadata, identity.node) {
@@ -286,7 +353,8 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
     metadata.repair = Some(Repair::RebuildAll {
         reason: reason.to_owned(),
     });
-    metadata::write(&**disk, data, &metadata).map_err(RebuildError::from)
+    metadata::write(&**disk, data, &metadata)?;
+    remove_marker(&**disk, data, CONFLICT_FILE).map_err(|error| RebuildError::Disk(data.to_owned(), error))
 }
 
 #[cfg(test)]

@@ -13,6 +13,12 @@ pub enum RepairError {
     /// The snapshot, the log or the disk cannot be used for the repair.
     #[error("{0}")]
     Unusable(String),
+    /// The local log is corrupt or incomplete.
+    #[error("{0}")]
+    LogDamaged(String),
+    /// The other member lacks entries that this node knows to be committed.
+    #[error("{0}")]
+    Conflict(String),
 }
 
 impl<E> From<E> for RepairError

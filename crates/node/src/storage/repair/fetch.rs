@@ -18,7 +18,9 @@ use crate::limits::{
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
+use crate::peer::report::{self, Report, ReportRequest};
 use crate::storage::error::StorageError;
+use crate::storage::history::{self, Position};
 use crate::storage::snapshots::ChunkRequest;
 
 /// A connection to a node from which a snapshot can be downloaded.
@@ -43,9 +45,14 @@ impl Source {
         })
     }
 
+    /// Sends a request, and fails if no part of the response arrives for `limit`.
     async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
-        let exchange = frames::exchange(&mut self.stream, Frame::new(kind, 0, body));
-        let responded = timeout(&self.environment, limit, exchange).await;
+        let request = Frame::new(kind, 0, body);
+        let sent = timeout(&self.environment, limit, frames::write(&mut self.stream, &request)).await;
+        let responded = match sent {
+            Ok(Ok(())) => crate::peer::idle::read_frame(&self.environment, &mut self.stream, limit).await,
+            failed => failed.map(|sent| sent.map(|()| None)),
+        };
         let response = responded
             .map_err(|_| RepairError::Peer(format!("{} did not respond within {} s", self.address, limit.as_secs())))?
             .map_err(|error| self.failure(error))?;
@@ -67,6 +74,30 @@ impl Source {
     pub async fn log_end(&mut self) -> Result<LogEnd, RepairError> {
         let response = self.call(Kind::LogEnd, Vec::new(), PEER_CALL_TIMEOUT).await?;
         LogEnd::from_bytes(&response).map_err(|error| self.failure(error))
+    }
+
+    /// Checks that the other node's history does not contradict the `committed` entry. Returns that node's report, unless its
+    /// release sends none.
+    ///
+    /// # Errors
+    /// Returns [`RepairError::Conflict`], or the error of the call.
+    pub async fn require_history(&mut self, committed: Position) -> Result<Option<Report>, RepairError> {
+        let request = ReportRequest {
+            index: committed.0,
+            term: committed.1,
+        };
+        let response = self.call(Kind::Clock, request.to_bytes(), PEER_CALL_TIMEOUT).await?;
+        let (_, report) = report::decode_response(&response).map_err(|error| self.failure(error))?;
+        let mut known = report
+            .iter()
+            .flat_map(|it| [it.next_term, it.requested, it.applied])
+            .flatten();
+        match known
+            .find(|entry| history::are_incompatible(committed, *entry) && !history::spans_recovery(committed, *entry))
+        {
+            Some(entry) => Err(RepairError::Conflict(history::describe_conflict(committed, entry))),
+            None => Ok(report),
+        }
     }
 
     /// Returns the peer address of the leader that the other node knows.

@@ -16,16 +16,17 @@ use tracing::info;
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
 use crate::limits::INSTALL_BATCH_BYTES;
-use crate::state::lifecycle::{Lifecycle, report_log_damage};
+use crate::state::lifecycle::Lifecycle;
 use crate::storage::checkpoint::node_rows;
 use crate::storage::error::StorageError;
+use crate::storage::history::Position;
 
 /// The handling of the existing log when a snapshot is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogHandling {
     /// Keep the entries after the snapshot, if they continue from it.
     Keep,
-    /// Discard the whole log, which cannot be trusted. The given vote names the current leader, so that the node votes
+    /// Set aside the whole log, which cannot be trusted. The given vote names the current leader, so that the node votes
     /// for no other node in that term.
     Discard(Vote),
 }
@@ -45,26 +46,40 @@ pub struct RepairContext<'a> {
     pub log: LogOptions,
     /// Opens the state backend.
     pub backend: &'a OpenBackend,
+    /// The configured peer addresses, which are tried after those in the local metadata.
+    pub join: &'a [String],
+    /// Receives the reason while a repair waits for the other members.
+    pub report_wait: &'a (dyn Fn(String) + Sync),
 }
 
 impl RepairContext<'_> {
     /// Opens the log.
     ///
     /// # Errors
-    /// Returns an error message, which includes advice for the operator if the log is corrupt.
+    /// Returns [`RepairError::LogDamaged`] if the log is corrupt.
     pub fn open_log(&self) -> Result<log::Opened, RepairError> {
         let data = self.lifecycle.data();
         let opened = Log::open(self.environment, &data.join("log"), self.identity, self.log);
-        opened.map_err(|error| match error {
-            log::Error::Damaged { .. }
-            | log::Error::Missing { .. }
-            | log::Error::Format(store::format::Error::Unreadable { .. }) => {
-                RepairError::Unusable(report_log_damage(data, &error.to_string()))
-            }
-            log::Error::Format(_) | log::Error::Purged { .. } | log::Error::Disk { .. } | log::Error::Options(_) => {
+        opened.map_err(|error| {
+            if error.is_damage() {
+                RepairError::LogDamaged(error.to_string())
+            } else {
                 error.into()
             }
         })
+    }
+
+    /// Returns the peer addresses at which other members may respond.
+    pub fn peers(&self) -> Vec<String> {
+        let mut known = self.lifecycle.metadata().peers;
+        let own = known.remove(&self.identity.node);
+        let mut addresses: Vec<String> = known.into_values().collect();
+        for address in self.join {
+            if !addresses.contains(address) && own.as_ref() != Some(address) {
+                addresses.push(address.clone());
+            }
+        }
+        addresses
     }
 }
 
@@ -96,7 +111,7 @@ pub async fn install(
     if let LogHandling::Keep = handling {
         // Check before changing anything. An older snapshot would leave a gap before entries that this node has
         // acknowledged.
-        let purged = purged(context).await?;
+        let (purged, _) = log_positions(context).await?;
         if header.index < purged {
             return Err(RepairError::Unusable(format!(
                 "the snapshot is at entry {}, but the log starts after entry {purged}",
@@ -169,15 +184,15 @@ fn place_streams(
     streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(RepairError::from)
 }
 
-/// Returns the index up to which the local log has been purged.
+/// Returns the index up to which the local log has been purged, and its last committed entry.
 ///
 /// # Errors
 /// Fails if the log cannot be read.
-pub async fn purged(context: &RepairContext<'_>) -> Result<Index, RepairError> {
+pub async fn log_positions(context: &RepairContext<'_>) -> Result<(Index, Position), RepairError> {
     let opened = context.open_log()?;
     let purged = opened.log.purged().map(|(index, _)| index).unwrap_or_default();
     opened.log.shutdown().await;
-    Ok(purged)
+    Ok((purged, opened.log.read_committed().unwrap_or_default()))
 }
 
 /// Adjusts the log so that it continues after the snapshot.
@@ -189,7 +204,9 @@ async fn continue_log(
 ) -> Result<(), RepairError> {
     if let LogHandling::Discard(_) = handling {
         let directory = context.lifecycle.data().join("log");
-        log::discard_records(&*context.environment.disk, &directory, context.identity)?;
+        // At level 1, a node cannot change its id, so an operator's rebuild also replaces a lost vote.
+        let is_vote_lost = log::lost_vote(&*context.environment.disk, &directory, context.identity)?.is_some();
+        super::set_log_aside(context.lifecycle, is_vote_lost)?;
     }
     let log = context.open_log()?.log;
     if log.term_at(index) != Some(term) {

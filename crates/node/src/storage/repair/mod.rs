@@ -4,14 +4,16 @@
 //! A crash can interrupt any step. The local metadata records the pending repair until it is complete, so the next
 //! start repeats it.
 
+mod aside;
 mod bundle;
 mod error;
 mod fetch;
 mod install;
 mod rebuild;
 
+pub use aside::{delete_damaged_logs, set_log_aside};
 pub use bundle::{Bundle, INCOMING};
 pub use error::RepairError;
 pub use fetch::{Source, sync_incoming};
 pub use install::{LogHandling, OpenBackend, RepairContext, install, wait_for};
-pub use rebuild::rebuild;
+pub use rebuild::{await_leader, await_source, rebuild};

@@ -1,19 +1,19 @@
 //! Rebuilds a node's damaged data.
 
-use std::collections::BTreeMap;
-
-use machine::{Index, NodeId};
-use store::log::Vote;
+use machine::{Index, Level};
+use store::log::{self, Vote};
 use store::{snapshot, streams};
 use tracing::{info, warn};
 
 use super::bundle::{Bundle, INCOMING};
 use super::error::RepairError;
 use super::fetch::{Source, sync_incoming};
-use super::install::{LogHandling, RepairContext, install, purged};
+use super::install::{LogHandling, RepairContext, install, log_positions};
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
 use crate::peer::messages::LogEnd;
+use crate::state::lifecycle::is_rebuild_ordered;
+use crate::storage::history::{self, Position};
 use crate::storage::snapshots::SnapshotStore;
 
 /// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
@@ -29,9 +29,7 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
     if !all && from_local_data(context).await? {
         return Ok(());
     }
-    let mut peers = context.lifecycle.metadata().peers;
-    peers.remove(&context.identity.node);
-    if peers.is_empty() {
+    if context.peers().is_empty() {
         return Err(RepairError::Unusable(format!(
             "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
                  and it knows no other member: restore a backup into a new directory (seachange restore --from \
@@ -40,15 +38,14 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
     }
     let mut logged = String::new();
     loop {
-        // A retained log must continue from the snapshot. A snapshot from before the start of the log would leave a
-        // gap.
-        let log_purged_to = if all { None } else { Some(purged(context).await?) };
-        let why = match from_peers(context, hello, &peers, log_purged_to).await {
+        let why = match from_peers(context, hello, &Download::plan(context, hello, reason, all).await?).await {
             Ok(()) => return Ok(()),
+            Err(conflict @ RepairError::Conflict(_)) => return Err(conflict),
             Err(error) => error.to_string(),
         };
         if why != logged {
             warn!(why, "no other member can provide a snapshot yet; retrying");
+            (context.report_wait)(format!("{reason}. No other member can provide a snapshot yet ({why})"));
             logged = why;
         }
         context.environment.sleep(REBUILD_RETRY).await;
@@ -59,7 +56,7 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
 /// possible.
 async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairError> {
     let (disk, data) = (&context.environment.disk, context.lifecycle.data());
-    let purged = purged(context).await?;
+    let (purged, _) = log_positions(context).await?;
     let snapshot_store = SnapshotStore::open(disk.clone(), data, context.identity.cluster)?;
     if let Some(header) = snapshot_store.newest().filter(|header| header.index >= purged) {
         let sound = snapshot_store.directory().check(header.index);
@@ -108,36 +105,62 @@ async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairErro
     Ok(true)
 }
 
-/// Rebuilds from another member's snapshot. If a purge index is given, the log after that index is kept. Otherwise the
-/// log is discarded.
-async fn from_peers(
-    context: &RepairContext<'_>,
-    hello: &Hello,
-    peers: &BTreeMap<NodeId, String>,
-    log_purged_to: Option<Index>,
-) -> Result<(), RepairError> {
-    let (handling, at_least) = match log_purged_to {
-        Some(purged) => (LogHandling::Keep, purged.max(Index(1))),
-        None => {
-            let log_end = log_end(context, hello, peers).await?;
-            // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
-            // entries again.
-            let from = context.lifecycle.votes_from().unwrap_or_default().max(log_end.last);
-            context
-                .lifecycle
-                .update_metadata(|metadata| metadata.votes_from = Some(from))?;
-            let vote = Vote {
-                term: log_end.term,
-                node: Some(log_end.leader),
-                committed: true,
-            };
-            (LogHandling::Discard(vote), Index(1))
+/// The requirements for another member's snapshot.
+struct Download {
+    sources: Vec<String>,
+    handling: LogHandling,
+    at_least: Index,
+    /// An entry that the source's history must contain.
+    committed: Position,
+}
+
+impl Download {
+    /// Plans a download that replaces the log if `all` is set. In that case, waits for a leader and suspends voting.
+    async fn plan(
+        context: &RepairContext<'_>,
+        hello: &Hello,
+        reason: &str,
+        all: bool,
+    ) -> Result<Download, RepairError> {
+        let mut sources = context.peers();
+        if !all {
+            // A snapshot from before the start of the retained log would leave a gap.
+            let (purged, committed) = log_positions(context).await?;
+            return Ok(Download {
+                sources,
+                handling: LogHandling::Keep,
+                at_least: purged.max(Index(1)),
+                committed,
+            });
         }
-    };
+        let (leader, log_end, _) = await_source(context, hello, reason).await?;
+        // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those entries again.
+        let from = context.lifecycle.votes_from().unwrap_or_default().max(log_end.last);
+        context
+            .lifecycle
+            .update_metadata(|metadata| metadata.votes_from = Some(from))?;
+        // The leader comes first, because a quorum has just confirmed its history.
+        sources.retain(|address| *address != leader);
+        sources.insert(0, leader);
+        let vote = Vote {
+            term: log_end.term,
+            node: Some(log_end.leader),
+            committed: true,
+        };
+        Ok(Download {
+            sources,
+            handling: LogHandling::Discard(vote),
+            at_least: Index(1),
+            committed: Position::default(),
+        })
+    }
+}
+
+async fn from_peers(context: &RepairContext<'_>, hello: &Hello, download: &Download) -> Result<(), RepairError> {
     let mut reason = Vec::new();
-    for address in peers.values() {
-        match from_peer(context, hello, address, handling, at_least).await {
-            Ok(()) => return Ok(()),
+    for address in &download.sources {
+        match from_peer(context, hello, address, download).await {
+            ended @ (Ok(()) | Err(RepairError::Conflict(_))) => return ended,
             Err(error) => reason.push(error.to_string()),
         }
     }
@@ -148,31 +171,86 @@ async fn from_peer(
     context: &RepairContext<'_>,
     hello: &Hello,
     address: &str,
-    handling: LogHandling,
-    at_least: Index,
+    download: &Download,
 ) -> Result<(), RepairError> {
     let mut source = Source::connect(context.environment, address, hello).await?;
-    source.bundle(context.lifecycle.data(), at_least).await?;
+    source.require_history(download.committed).await?;
+    source.bundle(context.lifecycle.data(), download.at_least).await?;
     sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
     let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
-    install(context, &bundle, handling).await.map(drop)
+    install(context, &bundle, download.handling).await.map(drop)
+}
+
+/// Like [`await_leader`], but checks that the leader has the entries that this node knew to be committed, unless an operator has
+/// ordered the rebuild. Also returns the cluster's level, or 0 if the leader's release does not report it.
+pub async fn await_source(
+    context: &RepairContext<'_>,
+    hello: &Hello,
+    damage: &str,
+) -> Result<(String, LogEnd, Level), RepairError> {
+    let (environment, lifecycle) = (context.environment, context.lifecycle);
+    let committed = log::saved_commit(&*environment.disk, &lifecycle.data().join("log"), context.identity);
+    let committed = committed
+        .filter(|_| !is_rebuild_ordered(&lifecycle.metadata()))
+        .unwrap_or_default();
+    loop {
+        let (leader, end) = await_leader(context, hello, damage).await;
+        let last = (end.last, end.term);
+        if (last.0 < committed.0 || last.1 < committed.1) && !history::spans_recovery(committed, last) {
+            return Err(RepairError::Conflict(history::describe_conflict(committed, last)));
+        }
+        let checked = async {
+            Source::connect(environment, &leader, hello)
+                .await?
+                .require_history(committed)
+                .await
+        };
+        match checked.await {
+            // A new leader has not recorded the start of its term yet.
+            Ok(Some(report)) if end.term > committed.1 && report.next_term.is_none() => {}
+            Ok(report) => return Ok((leader, end, report.unwrap_or_default().level)),
+            Err(conflict @ RepairError::Conflict(_)) => return Err(conflict),
+            Err(error) => warn!(%error, "cannot compare this node's history with the leader's; retrying"),
+        }
+        environment.sleep(REBUILD_RETRY).await;
+    }
+}
+
+/// Waits for a leader that a quorum confirms without this node, which has the given `damage`. Returns the leader's peer address
+/// and the end of its log.
+pub async fn await_leader(context: &RepairContext<'_>, hello: &Hello, damage: &str) -> (String, LogEnd) {
+    let mut logged = String::new();
+    loop {
+        let why = match log_end(context, hello).await {
+            Ok(leader) => return leader,
+            Err(error) => error.to_string(),
+        };
+        let reason = format!(
+            "{damage}. The repair needs a quorum of the other voters, but {why}. Start them. If they cannot form a quorum \
+             without this node, use `seachange recover`, with `--accept-damaged-log` for this node"
+        );
+        // Some errors contain times, so they differ on each attempt.
+        let summary = why.replace(|letter: char| letter.is_ascii_digit(), "");
+        if summary != logged {
+            warn!(reason, "this node is waiting to be repaired");
+            logged = summary;
+        }
+        (context.report_wait)(reason);
+        context.environment.sleep(REBUILD_RETRY).await;
+    }
 }
 
 /// Returns the end of the leader's log. Follows the peers' leader hints, because the leader may have joined after this
 /// node last saved the members' addresses.
-async fn log_end(
-    context: &RepairContext<'_>,
-    hello: &Hello,
-    peers: &BTreeMap<NodeId, String>,
-) -> Result<LogEnd, RepairError> {
-    let mut addresses: Vec<String> = peers.values().cloned().collect();
+async fn log_end(context: &RepairContext<'_>, hello: &Hello) -> Result<(String, LogEnd), RepairError> {
+    let mut addresses = context.peers();
     let mut reason = Vec::new();
     let mut at = 0;
     while let Some(address) = addresses.get(at).cloned() {
         at += 1;
         match Source::connect(context.environment, &address, hello).await {
             Ok(mut source) => match source.log_end().await {
-                Ok(log_end) => return Ok(log_end),
+                Ok(log_end) => return Ok((address, log_end)),
                 Err(error) => {
                     reason.push(error.to_string());
                     let leader = source.leader_address().await.ok();
@@ -183,5 +261,8 @@ async fn log_end(
             Err(error) => reason.push(error.to_string()),
         }
     }
-    Err(RepairError::Peer(format!("no leader responded: {}", reason.join("; "))))
+    Err(RepairError::Peer(format!(
+        "no leader responded ({})",
+        reason.join("; ")
+    )))
 }

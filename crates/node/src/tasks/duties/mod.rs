@@ -61,6 +61,7 @@ pub struct DutyLoop {
 
 impl DutyLoop {
     pub async fn run(mut self, mut duties: Vec<Box<dyn Duty>>) {
+        self.watch.report_rounds("leader duties");
         let mut last_error = String::new();
         while self.watch.changed().await {
             let (view, now) = (self.group.view(), self.watch.now());

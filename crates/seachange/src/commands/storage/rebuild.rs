@@ -15,7 +15,7 @@ use crate::cli::{home, output};
 Example:
   seachange rebuild --data ./b
 
-Use this for a node that reports a corrupt log and does not start. A node repairs corrupt state or streams automatically.")]
+Use this to discard the data of a diverged or conflicting node. A node repairs damaged files automatically.")]
 pub struct Arguments {
     /// Data directory of the node, which must be stopped
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]

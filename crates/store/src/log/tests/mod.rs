@@ -16,6 +16,7 @@ mod corruption;
 mod crash;
 mod failed_sync;
 mod fuzz_tests;
+mod lost_files;
 mod model;
 
 const DIRECTORY: &str = "data/log";

@@ -178,6 +178,16 @@ pub enum HealthCode {
     TaskFailing = 52,
     /// A background conversion has found rows that cannot be converted to the active shape.
     RowsUnreadable = 53,
+    /// A member's log writes or its applier make no progress.
+    MemberStalled = 54,
+    /// The leader has work, but commits nothing.
+    CommitsStalled = 55,
+    /// A member receives nothing from a running leader.
+    ReplicationStalled = 56,
+    /// Two members have committed different entries.
+    HistoryConflict = 57,
+    /// An essential task of a member has not completed a round recently.
+    EvidenceMissing = 58,
     /// The server reported a code that this client does not recognize.
     #[serde(other)]
     Unrecognised = 51,

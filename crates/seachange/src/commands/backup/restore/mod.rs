@@ -48,6 +48,9 @@ pub struct Arguments {
     /// Data directory for the first node of the new cluster; must be new or empty
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
+    /// If the source is a data directory with a damaged log, restore its readable entries
+    #[arg(long)]
+    pub accept_damaged_log: bool,
     /// Accept the old cluster's tokens in the new cluster
     #[arg(long)]
     pub keep_tokens: bool,
@@ -95,7 +98,7 @@ impl Arguments {
         // A node's settings are known only after a temporary copy of it has applied its log.
         let (staging, from) = if survivor::is_data_directory(&self.from) {
             let staging = stage()?;
-            let backup = survivor::backup(&environment, &self.from, staging.path()).await?;
+            let backup = survivor::backup(&environment, &self.from, staging.path(), self.accept_damaged_log).await?;
             (Some(staging), backup)
         } else {
             (None, self.from.clone())

@@ -31,11 +31,18 @@ pub fn is_data_directory(from: &Path) -> bool {
 /// # Errors
 /// The node is running or cannot be used for recovery, there is not enough disk space for the copy, or the copy did not
 /// start serving.
-pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> anyhow::Result<PathBuf> {
+pub async fn backup(
+    environment: &Environment,
+    from: &Path,
+    staging: &Path,
+    accepts_damage: bool,
+) -> anyhow::Result<PathBuf> {
     let refused = |reason: String| CliError::failed(format!("cannot restore from {}: {reason}", from.display()), "");
-    let survivor = node::collect(environment, backend, from)
-        .await
-        .map_err(|error| refused(error.to_string()))?;
+    if !accepts_damage {
+        node::collect(environment, backend, from)
+            .await
+            .map_err(|error| refused(error.to_string()))?;
+    }
     let (copy, to) = (staging.join("node"), staging.join("backup"));
     {
         // The lock prevents the node from starting while its directory is copied.
@@ -43,6 +50,9 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         let _lock = lock.with_context(|| format!("{} is in use: stop the node first", from.display()))?;
         copy_all(from, &copy)?;
     }
+    let survivor = node::salvage(environment, backend, &copy)
+        .await
+        .map_err(|error| refused(error.to_string()))?;
     let others = survivor.names.keys().filter(|node| **node != survivor.node);
     let recovery = Recover {
         survivor: survivor.node,
@@ -52,6 +62,7 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         reason: "restored from the directory of a survivor".to_owned(),
     };
     let log = node::PlannedLog {
+        is_damaged: survivor.is_damaged,
         cluster: survivor.cluster,
         last: survivor.last,
     };

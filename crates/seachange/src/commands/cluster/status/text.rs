@@ -1,6 +1,6 @@
 use client::health::describe_backup;
 use client::health::format::timer_count;
-use client::wire::{ChangeRecord, ClusterOverview, MemberHealth, Role};
+use client::wire::{ChangeRecord, ClusterOverview, HealthCode, MemberHealth, Role};
 
 use super::view::{ApplicationView, RollView, View};
 use crate::cli::output::{date, grouped, table};
@@ -33,7 +33,16 @@ pub(super) fn describe(view: &View) -> String {
         ));
     }
     parts.push(members(overview));
-    parts.push(tolerance(overview));
+    // The count includes every voter that responds, even if it cannot store entries.
+    let is_impaired = |code| {
+        matches!(
+            code,
+            HealthCode::MemberStalled | HealthCode::CommitsStalled | HealthCode::EvidenceMissing | HealthCode::DiskFull
+        )
+    };
+    if overview.may_fail <= Some(0) || !view.findings.iter().any(|finding| is_impaired(finding.code)) {
+        parts.push(tolerance(overview));
+    }
     if !view.applications.is_empty() {
         parts.push(applications(&view.applications));
     }

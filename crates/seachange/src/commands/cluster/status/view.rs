@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use client::Admin;
 use client::wire::{
-    ApplicationInfo, ChangeRecord, ClusterOverview, HealthFinding, HealthReport, HealthSeverity, MemberHealth,
-    NodeStatus,
+    ApplicationInfo, ChangeRecord, ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity,
+    MemberHealth, NodeStatus,
 };
 use environment::Environment;
 use serde::Serialize;
@@ -16,6 +16,8 @@ use crate::commands::cluster::health;
 
 /// Timeout for requests that the cluster forwards to its successor.
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for the listings while a member is stalled. The findings are then shown without them.
+const STALLED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of a cluster. Its JSON form is the output of `status --json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -105,7 +107,7 @@ impl View {
         let from_node = health::from_node(admin, &first, None).await;
         let from_node = from_node.filter(|report| report.overview.served_at.is_empty());
         let (report, listings) = match from_node {
-            Some(report) if health::is_confirmed(&report, &first, environment).await => {
+            Some(report) if !has_stall(&report) && health::is_confirmed(&report, &first, environment).await => {
                 (report, Listings::fetch(&admin.here()).await.map_err(explain)?)
             }
             from_node => {
@@ -138,6 +140,13 @@ impl View {
     }
 }
 
+fn has_stall(report: &HealthReport) -> bool {
+    report
+        .findings
+        .iter()
+        .any(|finding| finding.code == HealthCode::MemberStalled)
+}
+
 /// Queries the members from this machine, starting with those that `first` lists, and applies the health rules.
 ///
 /// # Errors
@@ -165,6 +174,10 @@ pub(super) async fn check_directly(
     }
     let listings = match forwarded {
         Some(listings) => listings,
+        None if has_stall(&client::health::evaluate(&observations)) => {
+            let listed = environment::timeout(environment, STALLED_TIMEOUT, Listings::fetch(&source.here())).await;
+            listed.ok().and_then(Result::ok).unwrap_or_default()
+        }
         None => Listings::fetch(&source.here()).await.map_err(explain)?,
     };
     observations.changes.clone_from(&listings.changes);

@@ -26,6 +26,9 @@ pub enum Command {
         /// Data directory of the survivor
         #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
         data: PathBuf,
+        /// If the log is damaged, keep its readable entries and accept the loss of the rest; the original files are set aside
+        #[arg(long)]
+        accept_damaged_log: bool,
     },
     /// Choose the survivor to recover from, and show what may be lost
     #[command(after_help = "\
@@ -65,8 +68,15 @@ impl Command {
     /// Fails if a file cannot be read, no valid plan exists, or the data directory no longer matches the plan.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         match self {
-            Command::Collect { data } => {
-                let survivor = node::collect(&environment, backend, &data).await;
+            Command::Collect {
+                data,
+                accept_damaged_log,
+            } => {
+                let survivor = if accept_damaged_log {
+                    node::salvage(&environment, backend, &data).await
+                } else {
+                    node::collect(&environment, backend, &data).await
+                };
                 let survivor = survivor
                     .map_err(|error| CliError::failed(format!("cannot read the survivor's data: {error}"), ""))?;
                 output::json(&Survivor::from(survivor))

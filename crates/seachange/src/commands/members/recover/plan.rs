@@ -32,9 +32,12 @@ impl Plan {
     /// Fails if the survivors belong to different clusters or form a quorum, or if a member is listed as neither a
     /// survivor nor destroyed.
     pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, CliError> {
+        // A damaged log may understate its last term, but the entries that its node has applied are committed.
+        let applied = survivors.iter().filter(|it| it.damaged).map(|it| it.applied).max();
         let best = survivors
             .iter()
-            .max_by_key(|survivor| (survivor.last_term, survivor.last, survivor.node));
+            .filter(|survivor| Some(survivor.last) >= applied)
+            .max_by_key(|survivor| (survivor.last_term, survivor.last, !survivor.damaged, survivor.node));
         let best = best.ok_or_else(|| CliError::failed("no survivor was specified", ""))?;
         if let Some(other) = survivors.iter().find(|survivor| survivor.cluster != best.cluster) {
             let what = format!(
@@ -52,7 +55,13 @@ impl Plan {
             return Err(CliError::failed(what, ""));
         }
         let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
-        if best.voters.iter().all(|voters| is_majority(&alive, voters)) {
+        // A damaged member cannot vote, and proves nothing about the entries that it had.
+        let damaged: BTreeSet<u64> = survivors.iter().filter(|it| it.damaged).map(|it| it.node).collect();
+        if best
+            .voters
+            .iter()
+            .all(|voters| is_majority(&(&alive - &damaged), voters))
+        {
             let what = "a majority of the voters has survived, so no recovery is needed";
             let remedy = "Start them, and remove the lost members with seachange members remove.";
             return Err(CliError::failed(what, remedy));
@@ -66,7 +75,7 @@ impl Plan {
         }
         // Every committed entry is stored on a majority. If the lost members alone are not a majority, some survivor
         // therefore has it.
-        let lost: BTreeSet<u64> = dead.keys().copied().collect();
+        let lost: BTreeSet<u64> = dead.keys().copied().chain(damaged).collect();
         Ok(Plan {
             survivor: best.clone(),
             committed: survivors.iter().map(|survivor| survivor.committed).max().unwrap_or(0),
@@ -98,6 +107,9 @@ impl Plan {
                 output::grouped(*last)
             ),
         };
+        if destroyed.is_empty() {
+            return format!("the cluster continues from the log of {name}\n{lost}{retained}");
+        }
         format!(
             "the cluster continues from the log of {name}, without {}\n{lost}{retained}\nif a majority of those \
                  members still runs anywhere, it keeps accepting commands: make sure that they are destroyed or \
@@ -127,7 +139,14 @@ impl Plan {
             reason: self.reason.clone(),
         };
         let (cluster, last) = (ClusterId(cluster), (index, term));
-        Ok((PlannedLog { cluster, last }, entry))
+        Ok((
+            PlannedLog {
+                cluster,
+                last,
+                is_damaged: self.survivor.damaged,
+            },
+            entry,
+        ))
     }
 }
 
@@ -160,6 +179,7 @@ mod tests {
 
     fn survivor(node: u64, last: (u64, u64), voters: u64) -> Survivor {
         Survivor {
+            damaged: false,
             cluster: "1".into(),
             node,
             name: format!("n{node}"),
@@ -188,6 +208,17 @@ mod tests {
         assert!(plan.text().contains("91 to 100"), "{}", plan.text());
         let (log, _) = plan.to_recovery().unwrap();
         assert_eq!((log.cluster, log.last), (ClusterId(1), (Index(100), Term(4))));
+    }
+
+    #[test]
+    fn damaged_survivor_keeps_its_applied_entries() {
+        let damaged = Survivor {
+            damaged: true,
+            applied: 200,
+            ..survivor(1, (200, 2), 3)
+        };
+        let plan = plan(&[damaged, survivor(2, (100, 4), 3)], &["n3"]).unwrap();
+        assert_eq!((plan.survivor.node, plan.may_lose), (1, true));
     }
 
     #[test]

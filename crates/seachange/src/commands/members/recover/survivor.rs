@@ -28,6 +28,9 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<u64>>,
     /// The names of all members, by id.
     pub names: BTreeMap<u64, String>,
+    /// Whether the member's log may lack entries that it had acknowledged.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub damaged: bool,
 }
 
 impl From<node::Survivor> for Survivor {
@@ -37,7 +40,10 @@ impl From<node::Survivor> for Survivor {
         Survivor {
             cluster: format!("{:016x}", survivor.cluster.0),
             node: survivor.node.0,
-            name: names.get(&survivor.node.0).cloned().unwrap_or_default(),
+            name: names
+                .get(&survivor.node.0)
+                .cloned()
+                .unwrap_or_else(|| format!("node {}", survivor.node)),
             epoch: survivor.epoch,
             last: survivor.last.0.0,
             last_term: survivor.last.1.0,
@@ -46,6 +52,7 @@ impl From<node::Survivor> for Survivor {
             digest: survivor.digest.to_string(),
             voters: survivor.voters.into_iter().map(ids).collect(),
             names,
+            damaged: survivor.is_damaged,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Offline recovery after the permanent loss of a quorum. It inspects the stopped survivors, and makes one of them the
 //! only voter so that the cluster can continue from its data.
 
+mod damaged_log;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -9,13 +11,14 @@ use environment::{BoxFuture, Environment, FileLock};
 use machine::log::codec::Codec;
 use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
 use store::format::identity::{self, StoredIdentity};
-use store::format::metadata;
-use store::log::{Log, LogOptions, Record, Vote};
+use store::format::rejoin::REJOIN_FILE;
+use store::format::{Repair, metadata};
+use store::log::{Log, Record, Vote};
 use store::state::{Backend, Error as BackendError, State, StateOptions};
 
-use crate::limits::RECOVERY_READ_BYTES;
+use crate::limits::{RECOVERY_READ_BYTES, SKIPPED_TERMS};
 use crate::raft::{self, Members};
-use crate::state::lifecycle::{state_directory, unusable};
+use crate::state::lifecycle::{CONFLICT_FILE, remove_marker, state_directory, unusable};
 use crate::storage::checkpoint;
 use crate::storage::error::StorageError;
 use crate::storage::repair::wait_for;
@@ -69,6 +72,8 @@ pub struct Survivor {
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The names of the members that the node knows.
     pub names: BTreeMap<NodeId, String>,
+    /// Whether the log may lack entries that the node had acknowledged.
+    pub is_damaged: bool,
 }
 
 /// The log for which a recovery was planned. A directory with any other log is rejected.
@@ -77,6 +82,8 @@ pub struct PlannedLog {
     pub cluster: ClusterId,
     /// The index and term of the last entry.
     pub last: (Index, Term),
+    /// Whether the operator has accepted that the log is damaged.
+    pub is_damaged: bool,
 }
 
 /// A recovery that was written to the survivor's log.
@@ -95,16 +102,19 @@ struct DataDirectory {
     /// The membership as of the applied index.
     members: Option<Members>,
     identity: StoredIdentity,
+    is_damaged: bool,
     _lock: Box<dyn FileLock>,
 }
-
-/// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
-pub const SKIPPED_TERMS: u64 = 1000;
 
 pub(crate) type OpenBackend<'b> = &'b (dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync);
 
 impl DataDirectory {
-    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, RecoveryError> {
+    async fn open(
+        environment: &Environment,
+        backend: OpenBackend<'_>,
+        data: &Path,
+        accepts_damage: bool,
+    ) -> Result<DataDirectory, RecoveryError> {
         let disk = &*environment.disk;
         let identity = identity::read(disk, data).map_err(|error| RecoveryError::Rejected(unusable(&error)))?;
         let identity = identity
@@ -117,10 +127,9 @@ impl DataDirectory {
             _ => StorageError::file(data, error).into(),
         })?;
         let metadata = metadata::read(disk, data).map_err(|error| RecoveryError::Rejected(unusable(&error)))?;
-        if metadata.repair.is_some() || metadata.votes_from.is_some() {
+        if matches!(metadata.repair, Some(Repair::Install | Repair::Rebuild { .. })) {
             return Err(RecoveryError::Rejected(format!(
-                "the node in {} was being rebuilt from the other members: it lacks entries that it had \
-                     acknowledged, so it cannot be used for recovery",
+                "the state of the node in {} was being rebuilt, so it cannot be used for recovery",
                 data.display()
             )));
         };
@@ -128,9 +137,21 @@ impl DataDirectory {
         let state = State::open(backend, StateOptions::default());
         let machine = Machine::load(&state)?;
         let members = checkpoint::load_members(&state)?;
-        let opened = Log::open(environment, &data.join("log"), identity.into(), LogOptions::default());
+        let checkpoint = (
+            machine.applied(),
+            members.as_ref().map(|row| row.0.term).unwrap_or_default(),
+        );
+        let files = damaged_log::LogFiles {
+            environment,
+            data,
+            identity: identity.into(),
+            checkpoint,
+            generation: metadata.generation,
+        };
+        let (log, is_damaged) = files.open(metadata, accepts_damage).await?;
         Ok(DataDirectory {
-            log: opened?.log,
+            log,
+            is_damaged,
             machine,
             members: members.and_then(|row| raft::members_of(row.0)),
             identity,
@@ -186,16 +207,30 @@ pub async fn collect(
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
     data: &Path,
 ) -> Result<Survivor, RecoveryError> {
-    collect_boxed(environment, &backend, data).await
+    collect_boxed(environment, &backend, data, false).await
+}
+
+/// Like [`collect`], but reduces a damaged log to its readable entries. The node then starts only after a recovery from this
+/// directory, or after a rebuild from the other members.
+///
+/// # Errors
+/// Fails if the node is running, or if its state cannot be read.
+pub async fn salvage(
+    environment: &Environment,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError> + Sync,
+    data: &Path,
+) -> Result<Survivor, RecoveryError> {
+    collect_boxed(environment, &backend, data, true).await
 }
 
 fn collect_boxed<'a>(
     environment: &'a Environment,
     backend: OpenBackend<'a>,
     data: &'a Path,
+    accepts_damage: bool,
 ) -> BoxFuture<'a, Result<Survivor, RecoveryError>> {
     Box::pin(async move {
-        let directory = DataDirectory::open(environment, backend, data)?;
+        let directory = DataDirectory::open(environment, backend, data, accepts_damage).await?;
         let survivor = summarize(&directory);
         directory.log.shutdown().await;
         survivor
@@ -216,6 +251,7 @@ fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
         applied,
         digest: directory.machine.digest(),
         voters: members.voters,
+        is_damaged: directory.is_damaged,
         names: names.map(|(node, known)| (*node, known.name.clone())).collect(),
     })
 }
@@ -244,7 +280,7 @@ fn recover_boxed<'a>(
     how: Recover,
 ) -> BoxFuture<'a, Result<Recovery, RecoveryError>> {
     Box::pin(async move {
-        let directory = DataDirectory::open(environment, backend, data)?;
+        let directory = DataDirectory::open(environment, backend, data, planned.is_damaged).await?;
         let recovered = if directory.identity.cluster == planned.cluster {
             force(&directory, planned, how.with_nonce(environment.chance.next_u64())).await
         } else {
@@ -253,9 +289,29 @@ fn recover_boxed<'a>(
                 directory.identity.cluster.0, planned.cluster.0
             )))
         };
+        // An earlier run may have been interrupted after it had written the entries.
+        let is_repeated = matches!(recovered, Err(RecoveryError::StalePlan(_)))
+            && directory
+                .log
+                .last()
+                .is_some_and(|(last, _)| last == planned.last.0.next().next())
+            && ends_with_recovery(&directory.log);
         directory.log.shutdown().await;
+        if recovered.is_ok() || is_repeated {
+            cancel_repairs(environment, data)?;
+        }
         recovered
     })
+}
+
+/// Removes everything that would make the survivor wait for other members, because its history is now the cluster's.
+fn cancel_repairs(environment: &Environment, data: &Path) -> Result<(), RecoveryError> {
+    let disk = &*environment.disk;
+    remove_marker(disk, data, REJOIN_FILE)?;
+    remove_marker(disk, data, CONFLICT_FILE)?;
+    let mut metadata = metadata::read(disk, data)?;
+    (metadata.repair, metadata.votes_from) = (None, None);
+    Ok(metadata::write(disk, data, &metadata)?)
 }
 
 /// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know
@@ -312,7 +368,8 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
     let vote = directory.log.read_vote();
     // Choose a term above any in which a lost member may have been the leader.
     let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + SKIPPED_TERMS);
-    let mut followers = directory.members()?.0.nodes;
+    let (members, catalog) = directory.members()?;
+    let mut followers = members.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();
     let members = raft::lone_voter_record(at, term, how.survivor, followers);
@@ -339,7 +396,7 @@ async fn force(directory: &DataDirectory, planned: PlannedLog, how: Recover) -> 
     wait_for(|done| directory.log.append(records, done)).await?;
     Ok(Recovery {
         index: at.next(),
-        // The last checkpoint can predate a level increase, whereas the identity file records the increase immediately.
-        level: directory.identity.level.max(directory.catalog().cluster.level),
+        // The last checkpoint can predate the founding entry.
+        level: directory.identity.level.max(catalog.cluster.level),
     })
 }
