@@ -2,7 +2,7 @@
 //!
 //! A mutant is a patch. It may also change openraft, whose source is then copied to `vendored`. If its description has a
 //! line `Seeds: N`, one of the first N random seeds must find it, and a scenario does not count. Otherwise, a line
-//! `Scenario: NAME` names a scenario to run before the seeds.
+//! `Scenario: NAME` names a scenario to run before the seeds. A line `Suite: NAME` selects the suite of the seeds.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -191,7 +191,8 @@ fn is_found(root: &Path, tree: &Path, patch: &str) -> anyhow::Result<Option<Stri
             return Ok(Some(found));
         }
     }
-    let by_seed = violation(&["--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
+    let suite = field(patch, "Suite:").unwrap_or("general");
+    let by_seed = violation(&["--suite", suite, "--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
     if by_seed.is_some() || seed_limit.is_some() {
         return Ok(by_seed);
     }

@@ -40,6 +40,12 @@ impl Tasks for ProcessTasks {
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>) {
         // Every simulated task has its own processor, so a thread differs from a task only in how it waits for the
         // disk.
+        if worker::is_reader(name) {
+            return self.spawn(
+                name,
+                Box::pin(worker::run_reader(self.world.clone(), self.disk.clone(), future)),
+            );
+        }
         let Some(kind) = worker::files_of(name) else {
             return self.spawn(name, future);
         };
@@ -148,6 +154,14 @@ impl Incarnation {
     /// Sets the longest delay between a wakeup and the resulting poll, in nanoseconds.
     pub fn set_lag(&self, lag_max: u64) {
         self.world.with_incarnation(self.id, |state| state.lag_max = lag_max);
+    }
+
+    /// Returns whether the process is neither suspended nor slowed down.
+    #[must_use]
+    pub fn runs_normally(&self) -> bool {
+        self.world
+            .with_incarnation(self.id, |state| state.paused.is_none() && state.lag_max <= LAG_MAX)
+            == Some(true)
     }
 }
 

@@ -17,7 +17,8 @@ use super::{FileKind, Nanos, SimDisk, World, clock};
 /// Returns the kind of file that the named worker syncs in most of its steps.
 pub(super) fn files_of(name: &str) -> Option<FileKind> {
     match name {
-        "log-writer" | "log-files" => Some(FileKind::Log),
+        "log-writer" | "log-files" | "disk probe" => Some(FileKind::Log),
+        "vote" => Some(FileKind::Vote),
         "checkpoint" => Some(FileKind::State),
         "snapshot" => Some(FileKind::Snapshots),
         _ => None,
@@ -80,6 +81,25 @@ impl Worker {
             let _ = self.disk.after_waiting(SyncOutcome::Interrupted, step);
         }
     }
+}
+
+/// Returns whether the worker thread `name` reads the disk in each step.
+pub(super) fn is_reader(name: &str) -> bool {
+    matches!(name, "applier" | "reader" | "log-read")
+}
+
+/// Runs a worker that takes no step while the disk's reads hang.
+pub(super) async fn run_reader(world: World, disk: SimDisk, mut task: BoxFuture<'static, ()>) {
+    let mut pause: Option<BoxFuture<'static, ()>> = None;
+    poll_fn(|context| {
+        while disk.has_fault(crate::DiskFault::ReadsHang) {
+            let begin = || clock::sleep_until(&world, world.now() + crate::SECOND / 10);
+            ready!(pause.get_or_insert_with(begin).as_mut().poll(context));
+            pause = None;
+        }
+        task.as_mut().poll(context)
+    })
+    .await;
 }
 
 #[cfg(test)]

@@ -453,6 +453,12 @@ impl Machine {
         self.cluster().map(|cluster| cluster.status())
     }
 
+    /// Returns the result of the node's own readiness check, if it is serving and the check need not wait.
+    #[must_use]
+    pub fn readiness(&self) -> Option<Result<(), machine::NotReady>> {
+        self.cluster()?.readiness().now_or_never()
+    }
+
     /// Returns the reason that the process exited, if it was not asked to.
     #[must_use]
     pub fn unrequested_exit(&self) -> Option<String> {

@@ -148,6 +148,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::Founding => " --suite founding",
         Suite::Tiering => " --suite tiering",
         Suite::Reverts => " --suite reverts",
+        Suite::Disks => " --suite disks",
     };
     let report_progress = |seed: u64, failure: &str| {
         println!("seed {seed}: {failure}\n  cargo run --release -p sim --{suite} --seed {seed}");

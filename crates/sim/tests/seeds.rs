@@ -66,6 +66,16 @@ fn offloaded_events_survive_faults() {
 }
 
 #[test]
+fn disk_faults_lose_nothing() {
+    let scripts = [1, 2, 3, 4].map(|seed| Suite::Disks.plan(seed));
+    for (script, report) in scripts.iter().zip(run_all(&scripts).expect("runs")) {
+        if let (Some(violation), seed) = (report.violation, script.seed) {
+            panic!("seed {seed}: {violation}\n  cargo run --release -p sim -- --suite disks --seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn identical_nodes_form_one_cluster() {
     let scripts = [1, 2, 3, 4].map(|seed| Suite::Founding.plan(seed));
     let shapes = scripts.each_ref().map(|script| (script.nodes, script.founders));

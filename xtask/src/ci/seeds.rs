@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 use crate::peers::run_checked;
 
 /// The simulator's suites, each with its number of seeds.
-const SUITES: [(&str, u32); 6] = [
+const SUITES: [(&str, u32); 7] = [
+    ("disks", 8),
     ("reverts", 4),
     ("general", 24),
     ("migration", 4),

@@ -36,6 +36,8 @@ pub enum DiskFault {
     Full(u64),
     /// Syncs fail.
     SyncFails,
+    /// Reads do not return.
+    ReadsHang,
 }
 
 /// A group of files that can stall while the rest of the disk works.
@@ -159,6 +161,17 @@ impl SimDisk {
         self.state.lock().faults.insert(fault);
     }
 
+    pub(super) fn has_fault(&self, fault: DiskFault) -> bool {
+        self.state.lock().faults.contains(&fault)
+    }
+
+    /// Returns whether the disk has no fault and no stall.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        let (now, state) = (self.world.now(), self.state.lock());
+        state.faults.is_empty() && state.stalls.values().all(|until| *until <= now)
+    }
+
     /// Blocks all syncs of files of this kind for `duration`.
     pub fn stall(&self, kind: FileKind, duration: Nanos) {
         let until = self.world.now() + duration;
@@ -234,6 +247,39 @@ impl SimDisk {
         Some(((*path).clone(), at))
     }
 
+    /// Durably truncates or deletes a random file that contains data, and whose path contains `within`. Returns its path.
+    pub fn lose_file(&self, within: &str, deletes: bool) -> Option<PathBuf> {
+        let mut state = self.state.lock();
+        state.epoch += 1;
+        let State { rng, image, .. } = &mut *state;
+        let used = |file: &u64| image.files.get(file)?.bytes.iter().rposition(|byte| *byte != 0);
+        let files = image
+            .names
+            .files()
+            .filter(|(path, _)| path.to_string_lossy().contains(within));
+        let files: Vec<_> = files
+            .filter_map(|(path, file)| Some((path.clone(), file, used(&file)?)))
+            .collect();
+        // The newest segment is the one whose loss is hardest to detect.
+        let newest = files
+            .iter()
+            .rfind(|(path, ..)| FileKind::of(path) == Some(FileKind::Log));
+        let (path, file, used) = newest
+            .filter(|_| rng.per_mille(600))
+            .or_else(|| rng.pick(&files))?
+            .clone();
+        if deletes {
+            image.names.remove_file(&path).ok()?;
+            image.names.sync(path.parent()?).ok()?;
+        } else {
+            let lost_max = if rng.flip() { used } else { used.min(2000) };
+            let content = image.files.get_mut(&file)?;
+            content.set_len(used - rng.index(lost_max + 1));
+            content.sync();
+        }
+        Some(path)
+    }
+
     /// Lets an oracle read what would survive a power loss now. This takes no simulated time.
     pub fn with_durable<R>(&self, read: impl FnOnce(&Durable<'_>) -> R) -> R {
         read(&Durable(&self.state.lock()))
@@ -274,7 +320,7 @@ impl State {
     fn free(&self) -> u64 {
         let full = self.faults.iter().find_map(|fault| match fault {
             DiskFault::Full(free) => Some(*free),
-            DiskFault::Slow(_) | DiskFault::SyncFails => None,
+            DiskFault::Slow(_) | DiskFault::SyncFails | DiskFault::ReadsHang => None,
         });
         full.unwrap_or_else(|| CAPACITY_BYTES.saturating_sub(self.used()))
     }
@@ -297,7 +343,7 @@ impl State {
     fn slowness(&self) -> Nanos {
         let slow = self.faults.iter().find_map(|fault| match fault {
             DiskFault::Slow(times) => Some(Nanos::from(*times)),
-            DiskFault::Full(_) | DiskFault::SyncFails => None,
+            DiskFault::Full(_) | DiskFault::SyncFails | DiskFault::ReadsHang => None,
         });
         slow.unwrap_or(1)
     }

@@ -169,6 +169,7 @@ impl State {
         };
         let is_ack = direction == Direction::Back && connection.tap.is_append_stream();
         let ack_delay = if is_ack { self.link(from, to).ack_delay } else { 0 };
+        let occupied = self.link(from, to).byte_time * bytes as Nanos;
         let at = world.now() + ack_delay + self.transit_time(from, to, bytes);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -178,7 +179,7 @@ impl State {
             connection.tap.feed(direction, data, report);
         }
         let way = &mut connection.channels[direction.index()];
-        let at = way.in_flight.back().map_or(at, |(last, _)| at.max(*last));
+        let at = way.in_flight.back().map_or(at, |(last, _)| at.max(*last)) + occupied;
         way.bytes += bytes;
         way.in_flight.push_back((at, packet));
     }

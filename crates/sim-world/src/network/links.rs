@@ -17,6 +17,8 @@ pub struct Link {
     pub jitter: Nanos,
     /// The number of packets per thousand that are dropped and retransmitted later.
     pub loss_per_mille: u64,
+    /// The time that each byte occupies its connection, which limits the bandwidth.
+    pub byte_time: Nanos,
 }
 
 impl Default for Link {
@@ -28,6 +30,7 @@ impl Default for Link {
             ack_delay: 0,
             jitter: 200 * MICROSECOND,
             loss_per_mille: 0,
+            byte_time: 0,
         }
     }
 }

@@ -110,6 +110,12 @@ pub struct SimNetwork {
 }
 
 impl SimNetwork {
+    /// Returns the state of the link from `from` to `to`.
+    #[must_use]
+    pub fn link(&self, from: Host, to: Host) -> Link {
+        self.state.lock().link(from, to)
+    }
+
     /// Creates a network without faults.
     #[must_use]
     pub fn new(world: &World, rng: Rng) -> SimNetwork {

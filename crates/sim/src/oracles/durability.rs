@@ -60,8 +60,8 @@ impl Durability {
     }
 
     /// Forgets a cluster's newest commit, after a recovery that may have lost it.
-    pub fn forget_commit(&mut self, founder: Number) {
-        self.commits.remove(&founder);
+    pub fn forget_commit(&mut self, founder: Number) -> Option<Commit> {
+        self.commits.remove(&founder)
     }
 
     /// Checks that a successful append or a granted vote is on the sender's disk.

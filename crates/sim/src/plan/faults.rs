@@ -266,6 +266,40 @@ impl Plan {
         }
     }
 
+    /// Optionally adds lost files, hung reads, limited bandwidth and very slow syncs.
+    pub fn draw_storage_faults(&mut self) {
+        for _ in 0..self.rng.below(8).saturating_sub(3) {
+            let ((one, other), at) = (self.pair(), self.rng.below(self.length));
+            let (who, other, end) = (
+                NodeSelector::Node(one),
+                NodeSelector::Node(other),
+                at + self.fault_duration(),
+            );
+            match (
+                self.rng.below(6),
+                self.rng.pick(&self.victims).copied().map(NodeSelector::Node),
+            ) {
+                (0, _) => self.between(
+                    at,
+                    Action::Bandwidth(who, other, 1000),
+                    end,
+                    Action::HealLink(who, other),
+                ),
+                (1, _) => self.between(at, Action::DiskSlow(who, 20_000), end, Action::HealDisk(who)),
+                (2, _) | (_, None) => self.between(at, Action::ReadsHang(who), end, Action::HealDisk(who)),
+                (_, Some(victim)) => {
+                    let area = if self.rng.flip() {
+                        Area::Log
+                    } else {
+                        Area::ALL[self.rng.index(Area::ALL.len())]
+                    };
+                    self.between(at, Action::Kill(victim), end, Action::Start(victim));
+                    self.push_drawn(at, |rng| [Action::Truncate, Action::Delete][rng.index(2)](victim, area));
+                }
+            }
+        }
+    }
+
     /// Flips a bit on the disk of one of the nodes that are allowed to lose durable data.
     fn flip(&mut self, at: Nanos, end: Nanos) {
         let victim = self.rng.pick(&self.victims).copied();

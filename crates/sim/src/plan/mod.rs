@@ -36,6 +36,8 @@ pub enum Suite {
     Tiering,
     /// Upgrades and reverts with lossy conversions, compared with a model
     Reverts,
+    /// Damaged, hung, slow and full disks, and slow links
+    Disks,
 }
 
 impl Suite {
@@ -49,6 +51,7 @@ impl Suite {
             Suite::Founding => founding::plan(seed),
             Suite::Tiering => tiering::plan(seed),
             Suite::Reverts => reverts::plan(seed),
+            Suite::Disks => episodes::disks::plan(seed),
         }
     }
 }
@@ -83,6 +86,7 @@ fn of_one_cluster(seed: u64) -> Script {
         plan.with_rng(Rng::new(seed, "newcomers"), Plan::draw_newcomers);
     }
     plan.draw_follower(seed);
+    plan.with_rng(Rng::new(seed, "storage"), Plan::draw_storage_faults);
     plan.spare_disks();
     plan.into_script(seed, nodes, 0, level)
 }
@@ -288,8 +292,13 @@ impl Plan {
         let is_at_its_limit = |action: &Action| matches!(action, Action::Expect | Action::RecoverWithout(_));
         let limits = self.actions.iter().filter(|(_, action)| is_at_its_limit(action));
         let from = limits.map(|(at, _)| *at).min().unwrap_or(Nanos::MAX);
-        self.actions
-            .retain(|(at, action)| *at < from || !matches!(action, Action::Wipe(_) | Action::Flip(..)));
+        self.actions.retain(|(at, action)| {
+            *at < from
+                || !matches!(
+                    action,
+                    Action::Wipe(_) | Action::Flip(..) | Action::Truncate(..) | Action::Delete(..)
+                )
+        });
     }
 
     /// Draws a new voter set in which a majority has reliable disks. The founder stays a member, because new nodes join

@@ -82,6 +82,13 @@ impl Run {
             Action::DiskFull(who, bytes) => self.on_faulty_disk(*who, |disk| disk.add_fault(DiskFault::Full(*bytes))),
             Action::SyncFails(who) => self.on_faulty_disk(*who, |disk| disk.add_fault(DiskFault::SyncFails)),
             Action::Flip(who, area) => self.flip(*who, *area),
+            Action::Truncate(who, area) => self.lose_file(*who, *area, false),
+            Action::Delete(who, area) => self.lose_file(*who, *area, true),
+            Action::OnlyCopy(who) => self.declare_only_copy(*who),
+            Action::ReadsHang(who) => self.on_faulty_disk(*who, |disk| disk.add_fault(DiskFault::ReadsHang)),
+            Action::Bandwidth(from, to, rate) => {
+                self.on_link(*from, *to, |link| link.byte_time = 8 * MILLISECOND / rate.max(&1))
+            }
             Action::Remove(who, area) => self.remove(*who, *area),
             Action::DiskSlow(who, times) => self.on_disk(*who, |disk| disk.add_fault(DiskFault::Slow(*times))),
             Action::HealDisk(who) => self.on_disk(*who, SimDisk::heal),
@@ -172,6 +179,13 @@ impl Run {
         }
         let flipped = machine.disk.flip_bit(directory(area));
         tracing::info!("flipped {flipped:?}");
+        Some(())
+    }
+
+    fn lose_file(&mut self, who: NodeSelector, area: Area, deletes: bool) -> Option<()> {
+        self.excuse_damage(self.stopped_machine(who)?.number, area);
+        let path = self.machine(who)?.disk.lose_file(directory(area), deletes)?;
+        tracing::info!("damaged {}", path.display());
         Some(())
     }
 
@@ -314,6 +328,7 @@ impl Run {
             return;
         };
         let ordered = request_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
+        self.only_copy.take_if(|(holder, _)| *holder == number);
         let ordered = ordered.map_err(|error| error.to_string());
         self.excuse_damage(number, Area::Log);
         self.world.trace(format_args!("rebuild {number} {ordered:?}"));

@@ -66,6 +66,9 @@ impl Run {
         let Some(machine) = self.fleet.of_incarnation(incarnation) else {
             return Ok(());
         };
+        if self.only_copy.is_some_and(|(holder, _)| holder == machine.number) {
+            return Ok(());
+        }
         self.one_cluster.check(machine)?;
         let watch = self.watches.entry(machine.founder).or_default();
         if is_raft_task && !watch.has_raft_changed(machine) {
@@ -120,6 +123,8 @@ impl Run {
                 if self.damage.log.is_empty() {
                     return violation("follower logs never revert");
                 }
+            } else if code == log_code::HISTORY_CONFLICT && self.only_copy.is_none_or(|(holder, _)| holder != number) {
+                return violation("no conflict without a cause");
             } else if self.damage.is_unplanned(number, &code) {
                 return violation("no damage without a cause");
             } else if self.excused.is_empty() && !is_poison {

@@ -2,8 +2,10 @@
 
 mod actions;
 mod admission;
+mod availability;
 mod backup_check;
 mod checks;
+mod disk_checks;
 mod feed_check;
 mod final_checks;
 mod founding;
@@ -108,6 +110,9 @@ struct Run {
     durability: Durability,
     offloads: Offloads,
     damage: checks::Damage,
+    availability: availability::Availability,
+    /// The node that alone has a committed entry, and that entry.
+    only_copy: Option<(Number, (machine::Index, machine::Term))>,
     triggers: triggers::Triggers,
     /// The process of the burst clients, and their random number generator.
     bursts: (Incarnation, Rng),
@@ -214,6 +219,8 @@ impl Run {
             durability: Durability::default(),
             offloads: Offloads::default(),
             damage: checks::Damage::default(),
+            availability: Default::default(),
+            only_copy: None,
             triggers: triggers::Triggers::default(),
             bursts,
             copies: BTreeMap::new(),
@@ -310,6 +317,10 @@ impl Run {
         self.clients.push(incarnation);
         self.began = self.world.now();
         self.term_shown = self.term();
+        // A cutover holds commands on purpose.
+        if script.clients > 0 && script.second_nodes == 0 {
+            self.availability.start(self.began);
+        }
         Ok(())
     }
 
@@ -368,6 +379,7 @@ impl Run {
             self.check_after_step(incarnation, name)?;
         }
         self.run_due_actions();
+        self.check_availability()?;
         Ok(stepped != Step::Nothing || self.world.now() < end)
     }
 
@@ -435,7 +447,8 @@ impl Run {
         if reason.is_some() || machine.powered_off || self.faults_ended {
             self.to_start.push((self.world.now() + RESTART_DELAY, number));
         }
-        if reason.is_some() && machine.has_logged(node::log_code::LOG_DAMAGED) {
+        // Only a node that has lost its vote at level 1 asks for an operator.
+        if reason.is_some_and(|reason| reason.contains("seachange rebuild")) {
             self.rebuild(number);
         }
         Ok(())

@@ -30,6 +30,7 @@ impl Run {
                 let last = self.last_change(application);
                 last.is_some_and(|(name, _)| name == stage.name())
             }
+            Condition::Repaired(who) => self.machine(*who).and_then(Machine::readiness) == Some(Ok(())),
             Condition::Agreement => self.agrees(),
             Condition::ServedBySecond(is_second) => {
                 self.serving() == Some(if *is_second { self.second_founder() } else { None }.unwrap_or(FIRST))
@@ -92,6 +93,9 @@ impl Run {
                     None => vec!["no response".to_owned()],
                 }
             }
+            Topic::Command(limit) => self.show_command(*limit)?,
+            Topic::FullQuorum => self.show_full_quorum()?,
+            Topic::OnlyCopy => self.show_only_copy()?,
             Topic::Backup => self.show_backup()?,
             Topic::Tiering => self.show_tiering()?,
             Topic::Verdict => {

@@ -90,6 +90,16 @@ pub enum Action {
     DiskFull(NodeSelector, u64),
     /// Blocks all syncs of one kind of file for this many milliseconds. The rest of the disk is unaffected.
     Stall(NodeSelector, FileKind, u64),
+    /// Makes reads of the disk hang.
+    ReadsHang(NodeSelector),
+    /// Truncates one file of a stopped node.
+    Truncate(NodeSelector, Area),
+    /// Deletes one file of a stopped node.
+    Delete(NodeSelector, Area),
+    /// Limits each connection from the first node to the second to this many kilobits per second.
+    Bandwidth(NodeSelector, NodeSelector, u64),
+    /// Declares that only this stopped node still has the last committed entries. It must keep them until it is rebuilt.
+    OnlyCopy(NodeSelector),
     /// Makes syncs of the disk fail.
     SyncFails(NodeSelector),
     /// Clears all faults of the disk.
@@ -296,6 +306,11 @@ impl fmt::Display for Action {
             Action::Repeat(who, port) => write!(out, "repeat {who} {}", port.name()),
             Action::DiskSlow(who, times) => write!(out, "disk {who} slow {times}"),
             Action::DiskFull(who, bytes) => write!(out, "disk {who} full {bytes}"),
+            Action::ReadsHang(who) => write!(out, "disk {who} reads-hang"),
+            Action::Truncate(who, area) => write!(out, "truncate {who} {}", area.name()),
+            Action::Delete(who, area) => write!(out, "delete {who} {}", area.name()),
+            Action::Bandwidth(from, to, kilobits) => write!(out, "bandwidth {from} {to} {kilobits}"),
+            Action::OnlyCopy(who) => write!(out, "only-copy {who}"),
             Action::SyncFails(who) => write!(out, "disk {who} sync-fails"),
             Action::HealDisk(who) => write!(out, "disk {who} sound"),
             Action::Flip(who, area) => write!(out, "flip {who} {}", area.name()),

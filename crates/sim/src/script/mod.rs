@@ -98,6 +98,8 @@ pub enum Condition {
     Applying(NodeSelector),
     /// The node's process has exited on its own.
     Stopped(NodeSelector),
+    /// The node is ready, and votes.
+    Repaired(NodeSelector),
     /// The application's latest change has reached the given stage.
     Change(String, client::wire::Stage),
     /// Every running node has the same state as the other nodes of its cluster.
@@ -147,6 +149,12 @@ pub enum Topic {
     Tiering,
     /// The verdict of the oracles. The cluster is quiesced first.
     Verdict,
+    /// Checks that a command succeeds within this time.
+    Command(Nanos),
+    /// Checks that a command fails at once with `disk_full`, and that a trim succeeds.
+    FullQuorum,
+    /// Checks that the node of [`Action::OnlyCopy`] stops serving, and keeps its entries.
+    OnlyCopy,
 }
 
 impl Script {

@@ -193,6 +193,10 @@ fn action(words: &[&str]) -> ParseResult<Action> {
         ["disk", node, "full", bytes] => Action::DiskFull(node_selector(node)?, number(bytes)?),
         ["disk", node, "sync-fails"] => Action::SyncFails(node_selector(node)?),
         ["disk", node, "stall", kind, ms] => Action::Stall(node_selector(node)?, file_kind(kind)?, number(ms)?),
+        ["disk", node, "reads-hang"] => Action::ReadsHang(node_selector(node)?),
+        ["truncate", node, part] => Action::Truncate(node_selector(node)?, area(part)?),
+        ["delete", node, part] => Action::Delete(node_selector(node)?, area(part)?),
+        ["only-copy", node] => Action::OnlyCopy(node_selector(node)?),
         ["disk", node, "sound"] => Action::HealDisk(node_selector(node)?),
         ["flip", node, part] => Action::Flip(node_selector(node)?, area(part)?),
         ["remove", node, part] => Action::Remove(node_selector(node)?, area(part)?),
@@ -222,6 +226,9 @@ fn network_action(words: &[&str]) -> ParseResult<Action> {
         ["latency", from, to, ms] => Action::Latency(node_selector(from)?, node_selector(to)?, number(ms)?),
         ["delay", from, to, ms] => Action::Delay(node_selector(from)?, node_selector(to)?, number(ms)?),
         ["delay-acks", from, to, ms] => Action::DelayAcks(node_selector(from)?, node_selector(to)?, number(ms)?),
+        ["bandwidth", from, to, kilobits] => {
+            Action::Bandwidth(node_selector(from)?, node_selector(to)?, number(kilobits)?)
+        }
         ["apart", ms] => Action::WideArea(number(ms)?),
         ["hang", one, other] => Action::Hang(node_selector(one)?, node_selector(other)?),
         ["part"] => Action::PartitionClusters,
@@ -295,6 +302,7 @@ fn condition(words: &[&str]) -> ParseResult<Condition> {
             name.to_owned(),
             Stage::from_name(stage).ok_or_else(|| format!("unknown stage {stage:?}"))?,
         ),
+        ["repaired", node] => Condition::Repaired(node_selector(node)?),
         ["agreement"] => Condition::Agreement,
         ["served", "here"] => Condition::ServedBySecond(false),
         ["served", "beside"] => Condition::ServedBySecond(true),
@@ -323,6 +331,9 @@ fn topic(words: &[&str]) -> ParseResult<Topic> {
         ["status"] => Topic::Status,
         ["backup"] => Topic::Backup,
         ["tiering"] => Topic::Tiering,
+        ["command", limit] => Topic::Command(seconds(limit)?),
+        ["full-quorum"] => Topic::FullQuorum,
+        ["only-copy"] => Topic::OnlyCopy,
         ["verdict"] => Topic::Verdict,
         [..] => return Err("unknown topic for show".to_owned()),
     };

@@ -22,6 +22,7 @@ impl fmt::Display for Condition {
             Condition::Applying(who) => write!(out, "applying {who}"),
             Condition::Stopped(who) => write!(out, "stopped {who}"),
             Condition::Change(name, stage) => write!(out, "change {name} {stage}"),
+            Condition::Repaired(who) => write!(out, "repaired {who}"),
             Condition::Agreement => out.write_str("agreement"),
             Condition::ServedBySecond(false) => out.write_str("served here"),
             Condition::ServedBySecond(true) => out.write_str("served beside"),
@@ -50,6 +51,9 @@ impl fmt::Display for Topic {
             Topic::Status => out.write_str("status"),
             Topic::Backup => out.write_str("backup"),
             Topic::Tiering => out.write_str("tiering"),
+            Topic::Command(limit) => write!(out, "command {}", Seconds(*limit)),
+            Topic::FullQuorum => out.write_str("full-quorum"),
+            Topic::OnlyCopy => out.write_str("only-copy"),
             Topic::Verdict => out.write_str("verdict"),
         }
     }

@@ -3,6 +3,8 @@
 //! Independent random faults rarely coincide within one election timeout. An episode is a sequence of faults in which
 //! each fault is triggered by an event that the previous fault causes. Nodes, durations and variants are still random.
 
+pub(super) mod disks;
+
 use machine::LEVEL_MAX;
 
 use super::faults::Fault;
