@@ -77,6 +77,8 @@ pub(crate) enum Routed<T> {
 pub(crate) struct RetryState {
     deadline: Instant,
     pause: Duration,
+    /// The term in which the backoff began.
+    term: machine::Term,
     holds: u32,
     /// The reason why an earlier attempt may have been applied, if any.
     pub maybe_applied: Option<String>,
@@ -362,6 +364,7 @@ impl Router {
         RetryState {
             deadline: self.environment.clock.now() + self.hold_max,
             pause: limits::REROUTE_PAUSE,
+            term: machine::Term::default(),
             holds: 0,
             maybe_applied: None,
             permit: None,
@@ -397,6 +400,11 @@ impl Router {
             self.cluster.decided().await;
         };
         let _ = timeout(&self.environment, wait_max, known).await;
+        // The backoff for the previous leader must not delay the attempts at a new one.
+        let term = self.cluster.status().term;
+        if std::mem::replace(&mut retry.term, term) != term {
+            retry.pause = limits::REROUTE_PAUSE;
+        }
         // The first retry is immediate. Later ones back off, so that nodes that disagree about the leader do not cause
         // a busy loop.
         if retry.holds > 0 {
