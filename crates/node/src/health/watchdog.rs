@@ -133,7 +133,7 @@ impl Watchdog {
         let lags = leader
             .and_then(|leader| leader.applied)
             .is_some_and(|(applied, _)| applied > view.last);
-        // A download ends by itself if it makes no progress.
+        // A download times out if it makes no progress.
         if !self.vitals.maintenance.is_fetching() {
             timers.entries.observe(view.last, lags, passed);
         }

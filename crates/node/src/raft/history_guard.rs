@@ -1,6 +1,6 @@
 //! Rejects a leader whose log contradicts entries that this node knows to be committed.
 //!
-//! That happens only if other members have lost data without noticing. openraft assumes that it cannot happen: it acknowledges
+//! Such a leader exists only if other members have lost data without noticing. openraft assumes that it cannot happen: it acknowledges
 //! any entry at a committed index without comparing it, and truncates later ones.
 
 use std::sync::Arc;
