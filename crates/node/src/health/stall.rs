@@ -8,8 +8,11 @@ use crate::peer::report::Report;
 
 /// The time without progress after which a node compares itself with the other voters.
 pub(super) const COMPARE_AFTER: Duration = Duration::from_millis(2500);
-/// The factor by which a node must be slower than another voter to count as faulty.
-const SLOWER_FACTOR: u32 = 3;
+/// The factor by which a node must be slower than another voter to count as faulty. Between two entries, an
+/// applier can wait for several syncs in sequence, which equally slow members perform at other times.
+const SLOWER_FACTOR: u32 = 8;
+/// The same for checkpoints, whose durations are compared directly.
+const CHECKPOINT_SLOWER_FACTOR: u32 = 3;
 
 /// The time for which a stage has had work without advancing.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,13 +54,13 @@ pub(super) struct Stall {
 impl Stall {
     /// Returns whether the member has completed the same work in a fraction of the time.
     pub fn is_overtaken_by(&self, member: &Report) -> bool {
-        let is_slower = |own: Duration, other_ms| own / SLOWER_FACTOR >= Duration::from_millis(other_ms);
+        let is_slower = |own: Duration, other_ms| own >= Duration::from_millis(other_ms);
         let is_checkpoint_slower = match self.stage {
-            Stage::Checkpoint(running) => is_slower(running, member.checkpoint_ms),
+            Stage::Checkpoint(running) => is_slower(running / CHECKPOINT_SLOWER_FACTOR, member.checkpoint_ms),
             Stage::Log | Stage::Apply => true,
         };
         let has_completed = member.applied.is_some_and(|(applied, _)| applied >= self.entry);
-        has_completed && is_slower(self.age, member.slowest_ms) && is_checkpoint_slower
+        has_completed && is_slower(self.age / SLOWER_FACTOR, member.slowest_ms) && is_checkpoint_slower
     }
 
     pub fn describe(&self, name: &str) -> String {
@@ -108,7 +111,7 @@ mod tests {
         };
         assert!(overtakes(Stage::Apply, 10, 0));
         assert!(!overtakes(Stage::Apply, 9, 0));
-        assert!(!overtakes(Stage::Apply, 10, 4000));
+        assert!(!overtakes(Stage::Apply, 10, 1500));
         assert!(!overtakes(Stage::Checkpoint(8 * SECOND), 10, 0));
         assert!(overtakes(Stage::Checkpoint(20 * SECOND), 10, 0));
     }
