@@ -43,7 +43,7 @@ impl ApplyActivity {
         *self.checkpoint.lock() = (None, running);
     }
 
-    /// Returns the age of the running checkpoint, which is zero if there is none, and the duration of the previous one.
+    /// Returns the age of the running checkpoint, or zero without one, and the duration of the previous one.
     pub fn checkpoint_times(&self, now: Instant) -> (Duration, Duration) {
         let (started, previous) = *self.checkpoint.lock();
         (now - started.unwrap_or(now), previous)

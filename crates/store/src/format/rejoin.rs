@@ -23,7 +23,7 @@ pub struct Rejoin {
 
 record!(Rejoin { former, nonce });
 
-/// Reads the record of the data directory. Returns the default if there is none.
+/// Reads the record of the data directory. Returns the default if the file does not exist.
 ///
 /// # Errors
 /// Fails if the file is unreadable.
