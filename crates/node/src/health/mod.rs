@@ -3,6 +3,7 @@
 //! Only `disk_probe` uses the disk, and nothing here takes the state lock, because either can hang.
 
 pub(crate) mod disk_probe;
+mod links;
 mod quorum_space;
 mod stall;
 mod vitals;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::Instant;
+use futures::future::join_all;
 use machine::log::codec::Codec;
 use machine::{Index, NodeId, Problem, ProblemKind};
 use parking_lot::Mutex;
@@ -13,7 +14,7 @@ use store::log::Log;
 use crate::limits::CLOCK_CALL_TIMEOUT;
 use crate::peer::frames::Kind;
 use crate::peer::report::{self, Report, ReportRequest};
-use crate::raft::Group;
+use crate::raft::{Group, View};
 use crate::state::applied_state::AppliedState;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 use crate::storage::maintenance::Maintenance;
@@ -102,7 +103,7 @@ impl Vitals {
             .find(|member| member.node == caller)
             .map(|member| member.matched.unwrap_or_default());
         let (running, previous) = self.applied_state.activity.checkpoint_times(now);
-        let votes = self.maintenance.lifecycle().votes_from().is_none();
+        let has_log = self.maintenance.lifecycle().votes_from().is_none() && !self.maintenance.is_fetching();
         let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let Observations {
             stalls,
@@ -128,7 +129,7 @@ impl Vitals {
                     .fold(verdict.stall_age, Duration::max),
             ),
             checkpoint_ms: milliseconds(running.max(previous)),
-            may_lead: votes && summary.parked.is_none() && verdict.fault.is_none(),
+            may_lead: has_log && summary.parked.is_none() && verdict.fault.is_none(),
             space: self.disk_space.space(),
             needs_reserve: verdict.awaits_commit && self.disk_space.check(Purpose::Normal).is_err(),
             bytes_until_freed: matched
@@ -147,6 +148,23 @@ impl Vitals {
         let (wall_ms, report) = report::decode_response(&response).ok()?;
         self.observations.lock().responses.insert(node, (now, report));
         Some((wall_ms, report))
+    }
+
+    /// Requests the other voters' reports about the entry at `index`.
+    pub(super) async fn poll_voters(&self, view: &View, index: Index, now: Instant) -> Vec<(NodeId, Report)> {
+        let request = ReportRequest {
+            index,
+            ..ReportRequest::default()
+        };
+        let mut polls = Vec::new();
+        for member in view
+            .members
+            .iter()
+            .filter(|it| it.voter && it.node != self.group.node())
+        {
+            polls.push(async move { Some((member.node, self.poll(member.node, request, now).await?.1?)) });
+        }
+        join_all(polls).await.into_iter().flatten().collect()
     }
 
     /// Returns the other members that have responded recently, with their reports.

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::Instant;
-use futures::future::join_all;
 use machine::{Index, NodeId, Problem, ProblemKind, Role};
 use tracing::{info, warn};
 
+use super::links::LinkWatch;
 use super::quorum_space;
 use super::stall::{COMPARE_AFTER, Stage, Stall, StallTimer};
 use super::vitals::{Verdict, Vitals};
 use crate::background::StateWatch;
-use crate::peer::report::{Report, ReportRequest, Space};
+use crate::peer::report::{Report, Space};
 use crate::raft::View;
 use crate::state::progress::Progress;
 use crate::storage::history;
@@ -46,6 +46,7 @@ struct Timers {
     commit: StallTimer,
     entries: StallTimer,
     heartbeats: StallTimer,
+    links: LinkWatch,
     /// The earliest time of the next leadership transfer.
     transfer_at: Instant,
 }
@@ -84,6 +85,7 @@ impl Watchdog {
                 .problems
                 .extend(self.conflicts(&responses).into_iter().chain(self.slow_checkpoint()));
             self.publish(verdict);
+            timers.links.check(&self.vitals, &view, passed, now).await;
         }
     }
 
@@ -160,24 +162,7 @@ impl Watchdog {
     /// Returns whether another voter has overtaken this node. If so, and this node leads, transfers the leadership.
     async fn handle_stall(&self, stall: Stall, view: &View, timers: &mut Timers) -> bool {
         let group = &self.vitals.group;
-        let request = ReportRequest {
-            index: stall.entry,
-            ..ReportRequest::default()
-        };
-        let mut polls = Vec::new();
-        for member in view
-            .members
-            .iter()
-            .filter(|member| member.voter && member.node != group.node())
-        {
-            polls.push(async move {
-                Some((
-                    member.node,
-                    self.vitals.poll(member.node, request, self.watch.now()).await?.1?,
-                ))
-            });
-        }
-        let mut ahead: Vec<(NodeId, Report)> = join_all(polls).await.into_iter().flatten().collect();
+        let mut ahead = self.vitals.poll_voters(view, stall.entry, self.watch.now()).await;
         ahead.retain(|(_, report)| stall.is_overtaken_by(report));
         let catalog = self.watch.catalog();
         let candidates = ahead.iter().filter(|(_, report)| report.may_lead);

@@ -17,7 +17,7 @@ const RESET_AFTER: Duration = Duration::from_secs(30);
 
 /// The timeout for one follower. It outlasts the connections.
 #[derive(Default)]
-pub(super) struct AppendTimeout {
+pub(crate) struct AppendTimeout {
     doublings: u32,
     slow_at: Instant,
 }

@@ -12,7 +12,7 @@ use machine::{Index, NodeId, Role, Term};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::impls::{BasicNode, ProgressResponder};
-use openraft::raft::ClientWriteResult;
+use openraft::raft::{ClientWriteResult, TransferLeaderRequest};
 use openraft::{ChangeMembers, Instant, Precondition, Raft, ReadPolicy, ServerState, SnapshotPolicy};
 use store::log::Record;
 
@@ -24,10 +24,13 @@ use super::pacing::LogPositions;
 use super::queue::Queue;
 use super::state_machine::StateMachine;
 use super::types::{Applied, LogId, Payload, StoredMembership, Types, Vote, from_index, to_index, to_log_id};
-use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN};
+use crate::limits::{
+    APPEND_ENTRIES_MAX, CLOCK_CALL_TIMEOUT, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN,
+};
 use crate::metrics::Metrics;
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers};
+use crate::peer::frames::Kind;
 use crate::state::lifecycle::Lifecycle;
 use crate::state::progress::Progress;
 use crate::storage::replay_retention::ReplayRetention;
@@ -581,6 +584,16 @@ impl Group {
     pub async fn transfer_leadership(&self, to: NodeId) {
         // The caller checks the result in the view.
         self.raft.trigger().transfer_leader(to.0).await.ok();
+    }
+
+    /// Asks `to` to start an election although it lacks this leader's last entries. It needs the votes of the other followers.
+    pub async fn request_election(&self, to: NodeId) {
+        let request = codec::encode_transfer(&TransferLeaderRequest::new(self.vote(), to.0, None));
+        // The caller checks the result in the view.
+        self.caller(to)
+            .call(Kind::TransferLeader, request, CLOCK_CALL_TIMEOUT)
+            .await
+            .ok();
     }
 
     /// Notifies Raft of a new snapshot, so that it purges the log before that snapshot.

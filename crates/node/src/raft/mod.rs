@@ -25,6 +25,7 @@ mod group;
 mod serve;
 mod succession;
 
+pub(crate) use append_timeout::AppendTimeout;
 pub use codec::{Probed, decode_as_each, probed, term_probe};
 pub use group::{
     Group, GroupError, GroupParts, MemberView, Members, Proposal, View, entry_of, is_alive, lone_voter_record,

@@ -200,15 +200,13 @@ impl Run {
         clusters.any(|cluster| cluster.catalog().members_change().is_some())
     }
 
-    /// Returns whether the leader keeps leading by design: its links pass heartbeats but no entries, or its disk may be full at
-    /// level 1, where it cannot ask for a successor.
+    /// Returns whether the leader's disk is full at level 1, where it cannot ask for a successor.
     fn is_leader_excused(&self, newest: &Status) -> bool {
         let Some(leader) = self.fleet.leader(FIRST).and_then(|leader| self.fleet.machine(leader)) else {
             return false;
         };
-        let withholds = |to: Number| self.network.link(Host(leader.number), Host(to)).withholds;
         let is_full = leader.status().is_some_and(|status| status.refuses.is_some());
-        self.numbers().into_iter().any(withholds) || is_full && newest.level < Feature::Members.level()
+        is_full && newest.level < Feature::Members.level()
     }
 }
 
