@@ -4,6 +4,7 @@
 pub(crate) mod incoming;
 mod split_brain;
 mod targets;
+mod upgrades;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use tracing::{debug, warn};
 use self::incoming::LagTracker;
 use self::split_brain::Probes;
 use self::targets::Targets;
+use self::upgrades::Upgrades;
 use super::Error;
 use super::copy::Lags;
 use super::remote::RemoteClusters;
@@ -46,10 +48,14 @@ impl Monitor {
         let reports = &self.watch.state.cluster_reports;
         reports.publish(Findings::default());
         let (mut lags, mut probes, mut targets) = (LagTracker::default(), Probes::default(), Targets::default());
-        let mut senders = BTreeMap::new();
+        let (mut senders, mut upgrades) = (BTreeMap::new(), Upgrades::default());
         while self.watch.pause(CHECK_INTERVAL).await {
             let catalog = self.watch.catalog();
-            let (rivals, about_targets) = futures::join!(probes.check(&self, &catalog), targets.check(&self, &catalog));
+            let (rivals, about_targets, upgraded) = futures::join!(
+                probes.check(&self, &catalog),
+                targets.check(&self, &catalog),
+                upgrades.check(&self, &catalog)
+            );
             let (period, catalog) = (Period::of(&catalog), self.watch.catalog());
             if period != Period::of(&catalog) {
                 continue;
@@ -76,7 +82,7 @@ impl Monitor {
                 findings.add(rival.cluster, rival.problem);
                 recipients.insert(rival.cluster, vec![rival.address]);
             }
-            for (cluster, problem) in about_targets {
+            for (cluster, problem) in about_targets.into_iter().chain(upgraded) {
                 findings.add(cluster, problem);
             }
             let known = reports.findings().problems;

@@ -161,3 +161,18 @@ async fn secured_revert_creates_new_collections() {
     at_green.ok(&["migrate", "revert"]);
     at_blue.ok(&["get", "documents", "notes", "a", "--here"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_that_prevents_revert_is_reported() {
+    let (blue, green, environment) = ledgers(1, 1).await;
+    switch(&blue, &green);
+    let package = concat!(env!("CARGO_MANIFEST_DIR"), "/../../apps/ledger-2");
+    CommandLine::of(&green).ok(&["app", "upgrade", package]);
+    for cluster in [&green, &blue] {
+        finding(cluster, &environment, HealthCode::RevertUnavailable).await;
+    }
+    CommandLine::of(&blue).ok(&["app", "upgrade", package]);
+    let new = admin(&green, &environment);
+    let is_healthy = async || new.health().await.ok().filter(|it| it.ok);
+    until_some(&environment, "health", is_healthy).await;
+}

@@ -67,7 +67,7 @@ fn pending_change(catalog: &Catalog, application: &ApplicationInfo) -> Option<Fi
 }
 
 /// Reports that the source runs a later version than this cluster.
-fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> Option<Finding> {
+pub(super) fn later_version(assessment: Assessment<'_>, application: &ApplicationInfo) -> Option<Finding> {
     let (catalog, name, version) = (assessment.catalog, &application.name, Version(application.in_force?));
     let own = catalog.active_version(name)?.manifest.version;
     if name == DOCUMENTS || own >= version {

@@ -12,10 +12,11 @@ mod rows;
 
 use std::sync::Arc;
 
+use client::wire::ApplicationInfo;
 use client::{Admin, Error};
 use environment::Environment;
 use machine::migration::model::assessment::{Finding, FindingStatus};
-use machine::{Catalog, Index, Migration, PlanTakeover};
+use machine::{Catalog, ClusterId, Index, Migration, PlanTakeover};
 
 pub(super) use self::inventory::Inventory;
 use super::revocations;
@@ -48,6 +49,25 @@ pub(crate) async fn dry_run(
             Error::Unavailable(reason) => reason,
             error => error.to_string(),
         })
+}
+
+/// Returns whether the version of an application in the cluster that has taken over prevents a revert.
+pub(crate) fn prevents_revert(catalog: &Catalog, successor: ClusterId, application: &ApplicationInfo) -> bool {
+    let plan = &PlanTakeover {
+        from: Vec::new(),
+        cluster: successor,
+        hold_ms: 0,
+        excluded: Vec::new(),
+    };
+    let assessment = Assessment {
+        catalog,
+        plan,
+        is_planned: false,
+    };
+    assessment
+        .following()
+        .any(|(_, it)| it.plan.application == application.name)
+        && manifests::later_version(assessment, application).is_some_and(|it| it.status == FindingStatus::Blocked)
 }
 
 async fn all_findings(
