@@ -111,7 +111,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn hand_over(&self, parameters: &HandoverRequest) -> Result<HandoverDecided, Error> {
-        self.http.post_idempotent("/v1/handover", parameters).await
+        self.http.post_hedged("/v1/handover", parameters).await
     }
 
     /// Returns one page of the sessions, consumers and timers of a cluster that is fenced for a takeover. The page

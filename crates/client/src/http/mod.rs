@@ -4,6 +4,7 @@
 mod batches;
 mod error_response;
 mod exchange;
+mod hedged;
 mod lines;
 mod request;
 
