@@ -60,7 +60,7 @@ fn member_health(member: &Member, observed: &MemberObservation, committed: u64) 
         voter: member.voter,
         binary: status.map_or(&member.binary, |status| &status.binary).clone(),
         reachable: status.is_some(),
-        not_ready: not_ready.filter(|_| status.is_some()),
+        not_ready: not_ready.filter(|_| status.is_some() || observed.readiness.is_some()),
         error: observed.status.as_ref().err().map(ToString::to_string),
         role: status.map(|status| status.role),
         last: status.map(|status| status.last),

@@ -54,7 +54,7 @@ pub(super) fn problems(
     findings.extend(
         reported
             .into_iter()
-            .map(|(cause, code)| HealthFinding::new(code, cause)),
+            .map(|(cause, code)| with_stalled_member(HealthFinding::new(code, cause), observations)),
     );
     let is_explained = |finding: &HealthFinding| finding.code == HealthCode::SuccessorUnavailable;
     if observations.forwarding_fails && !findings.iter().any(is_explained) {
@@ -70,6 +70,20 @@ pub(super) fn problems(
     }
     findings.extend(timers(overview));
     findings
+}
+
+/// Names the member of a stall, which only that member reports.
+fn with_stalled_member(finding: HealthFinding, observations: &Observations) -> HealthFinding {
+    let is_stall = matches!(
+        finding.code,
+        HealthCode::MemberStalled | HealthCode::ReplicationStalled | HealthCode::EvidenceMissing
+    );
+    let mut members = observations.first.members.iter().zip(&observations.members);
+    let reporter = members.find(|(_, it)| it.status.as_ref().is_ok_and(|it| it.troubles.contains(&finding.cause)));
+    match reporter.filter(|_| is_stall) {
+        Some((member, _)) => finding.on_node(member.node, &member.name),
+        None => finding,
+    }
 }
 
 /// Returns the code of each distinct problem that the members report, by cause.

@@ -117,6 +117,24 @@ fn reported_problem_keeps_its_code() {
 }
 
 #[test]
+fn stall_names_its_member() {
+    let findings = check(|it| {
+        second(it).troubles = vec!["why".into()];
+        second(it).problems = vec![NodeProblem::new(HealthCode::MemberStalled, "why".into())];
+    });
+    assert_eq!(findings, [(HealthCode::MemberStalled, Some(2))]);
+}
+
+#[test]
+fn waiting_member_keeps_its_reason() {
+    let report = report(|it| {
+        stop(&mut it.members[1]);
+        it.members[1].readiness = readiness(Some("why"), None, Some(MemberNotReady));
+    });
+    assert_eq!(report.overview.members[1].not_ready.as_deref(), Some("why"));
+}
+
+#[test]
 fn thresholds_are_exclusive() {
     type Set = fn(&mut Observations, u64);
     let cases: [(u64, Set, HealthCode); 5] = [

@@ -99,6 +99,8 @@ fn tolerance(overview: &ClusterOverview) -> String {
 
 fn role(member: &MemberHealth, leader: Option<u64>) -> &'static str {
     match (member.role, &member.parked) {
+        // The node responds only to readiness checks.
+        (None, _) if member.not_ready.is_some() => "NOT READY",
         (None, _) => "UNREACHABLE",
         (Some(_), Some(_)) => "PARKED",
         (Some(Role::Leader), None) if leader == Some(member.node) => "leader",
