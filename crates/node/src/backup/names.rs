@@ -60,7 +60,8 @@ pub struct History {
 }
 
 impl History {
-    pub(crate) fn of(catalog: &Catalog) -> History {
+    #[must_use]
+    pub fn of(catalog: &Catalog) -> History {
         History {
             cluster: catalog.cluster.id,
             epoch: Epoch::of(catalog),

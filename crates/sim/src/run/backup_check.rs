@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use environment::Environment;
 use host::Registry;
-use machine::{ClusterId, Index, StateDigest, TimeMs};
+use machine::{Index, StateDigest, TimeMs};
 use node::RestoreOptions;
 use node::backup::restore::{Plan, Request, Target, restore, verify};
-use node::backup::{Bucket, Error, Inventory};
+use node::backup::{Bucket, Error, History, Inventory};
 use node::tiering::Transfer;
 use store::state::Backend;
 
@@ -98,12 +98,12 @@ impl Run {
             let mut clusters = run.fleet.of_cluster(FIRST).filter_map(|machine| machine.cluster());
             clusters.find_map(|cluster| {
                 let (index, time) = cluster.backup()?.restorable?;
-                (index >= committed).then(|| (cluster.status().cluster, time))
+                (index >= committed).then(|| (History::of(&cluster.catalog()), time))
             })
         };
         self.until(SETTLE_MAX, |run| caught_up(run).is_some())?;
         let stalled = || format!("entry {committed} was not backed up: {}", self.describe_nodes());
-        let (cluster, time) = caught_up(self).ok_or_else(|| ("the backup catches up", stalled()))?;
+        let (history, time) = caught_up(self).ok_or_else(|| ("the backup catches up", stalled()))?;
         // The nodes keep running, so a copy is examined.
         let copy = SimBucket::new(crate::world::Rng::new(1, "examined bucket"));
         copy.state().objects.clone_from(&simulated.state().objects);
@@ -120,7 +120,7 @@ impl Run {
             source: store.clone(),
             target: store,
         };
-        let examining = read_all(environment, (bucket, transfer), cluster, registry, scratch);
+        let examining = read_all(environment, (bucket, transfer), history, registry, scratch);
         let examined = self.run_as_operator(10 * SETTLE_MAX, examining)?;
         let examined = examined.ok_or((RESTORES, "the restore did not end".to_owned()))?;
         let examined = examined.map_err(|error| (RESTORES, error.to_string()))?;
@@ -164,18 +164,22 @@ fn check_retention(bucket: &SimBucket, epochs: &[Inventory], now: TimeMs) -> Res
 async fn read_all(
     environment: Environment,
     (bucket, transfer): (Bucket, Transfer),
-    cluster: ClusterId,
+    history: History,
     registry: Registry,
     scratch: PathBuf,
 ) -> Result<Examined, Error> {
     environment.disk.create_dir_all(&scratch)?;
-    let epochs = bucket.inventories(cluster).await?;
+    let epochs = bucket.inventories(history.cluster).await?;
     let mut problems = Vec::new();
     for inventory in &epochs {
         problems.extend(verify(&bucket, inventory, &scratch).await?.problems);
     }
-    let newest = &epochs[epochs.len().saturating_sub(1)..];
-    let spans = newest.first().map(Inventory::spans).unwrap_or_default();
+    // Two recoveries from one survivor have the same number, so the last epoch need not be the current one.
+    let current = epochs
+        .iter()
+        .find(|it| it.history == history)
+        .map_or(&[][..], std::slice::from_ref);
+    let spans = current.first().map(Inventory::spans).unwrap_or_default();
     let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
         return Err(Error::Target("the backup has no snapshot".to_owned()));
     };
@@ -184,7 +188,7 @@ async fn read_all(
     let mut restored = Vec::new();
     for index in [first.first, Index(first.first.0.midpoint(first.last.0)), last.last] {
         let request = Request {
-            plan: &Plan::find(&bucket, newest, None, Target::Index(index)).await?,
+            plan: &Plan::find(&bucket, current, None, Target::Index(index)).await?,
             data: &scratch.join(restored.len().to_string()),
             options: RestoreOptions {
                 name: "restored",
