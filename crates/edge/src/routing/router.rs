@@ -92,6 +92,18 @@ impl RetryState {
         self.holds
     }
 
+    /// Counts a hold in `term`, and returns its minimum duration. The first retry is immediate. Later ones back off, so that
+    /// nodes that disagree about the leader do not cause a busy loop.
+    fn back_off(&mut self, term: machine::Term) -> Option<Duration> {
+        // The backoff for the previous leader must not delay the attempts at a new one.
+        if std::mem::replace(&mut self.term, term) != term {
+            self.pause = limits::REROUTE_PAUSE;
+        }
+        self.holds += 1;
+        let next = (self.pause * 2).min(limits::REROUTE_PAUSE_MAX);
+        (self.holds > 1).then(|| std::mem::replace(&mut self.pause, next))
+    }
+
     /// Returns the final error. If an earlier attempt may have been applied, any later definite rejection becomes
     /// `outcome_unknown`.
     pub fn final_error(&self, refusal: ApiError) -> ApiError {
@@ -400,20 +412,11 @@ impl Router {
             self.cluster.decided().await;
         };
         let _ = timeout(&self.environment, wait_max, known).await;
-        // The backoff for the previous leader must not delay the attempts at a new one.
-        let term = self.cluster.status().term;
-        if std::mem::replace(&mut retry.term, term) != term {
-            retry.pause = limits::REROUTE_PAUSE;
-        }
-        // The first retry is immediate. Later ones back off, so that nodes that disagree about the leader do not cause
-        // a busy loop.
-        if retry.holds > 0 {
+        if let Some(pause) = retry.back_off(self.cluster.status().term) {
             self.environment
-                .sleep(retry.pause - (clock.now() - started).min(retry.pause))
+                .sleep(pause.saturating_sub(clock.now() - started))
                 .await;
-            retry.pause = (retry.pause * 2).min(limits::REROUTE_PAUSE_MAX);
         }
-        retry.holds += 1;
         Ok(())
     }
 
@@ -506,4 +509,25 @@ fn is_rejected_unprocessed(response: &Response) -> bool {
         StatusCode::PAYLOAD_TOO_LARGE,
     ]
     .contains(&response.status())
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::Term;
+
+    use super::*;
+
+    #[test]
+    fn election_resets_the_backoff() {
+        let mut retry = RetryState {
+            deadline: Instant::default(),
+            pause: limits::REROUTE_PAUSE,
+            term: Term(1),
+            holds: 0,
+            maybe_applied: None,
+            permit: None,
+        };
+        let pauses = [1, 1, 1, 1, 2, 2].map(|term| retry.back_off(Term(term)).unwrap_or_default().as_millis());
+        assert_eq!(pauses, [0, 20, 40, 80, 20, 40]);
+    }
 }

@@ -264,6 +264,11 @@ fn single_node_recovers_after_acceptance() {
 
             let survivor = node::salvage(environment, world.backend(), &data).await.unwrap();
             assert!(survivor.is_damaged && !files(&data, "before-recovery").is_empty());
+            let repeated = node::salvage(environment, world.backend(), &data).await.unwrap();
+            assert_eq!(
+                (repeated.is_damaged, repeated.last, repeated.committed),
+                (true, survivor.last, survivor.committed)
+            );
             assert!(
                 world.try_start("a", &[1], None).await.is_err(),
                 "the recovery is not applied yet"

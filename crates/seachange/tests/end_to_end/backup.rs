@@ -141,3 +141,37 @@ async fn frozen_node_times_out() {
     line.ok(&["backup", "--to", &to]);
     cluster.stop().await;
 }
+
+#[test]
+fn damaged_log_is_restored_after_acceptance() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, restored) = (directory.path().join("data"), directory.path().join("restored"));
+    let node = NodeProcess::start(&data, "a", None);
+    for topic in ["first", "second", "third"] {
+        node.run(&["topic", "create", topic]);
+    }
+    drop(node);
+    let segment = data.join("log/00000000000000000001.log");
+    let bytes = std::fs::read(&segment).unwrap();
+    std::fs::write(segment, &bytes[..bytes.iter().rposition(|byte| *byte != 0).unwrap()]).unwrap();
+    let restore = |flags: &[&str]| {
+        run(Command::new(program())
+            .args(["restore", "--from"])
+            .arg(&data)
+            .arg("--data")
+            .arg(&restored)
+            .args(flags))
+    };
+    let rejected = restore(&[]);
+    assert!(
+        rejected.code != 0 && rejected.err.contains("--accept-damaged-log"),
+        "{rejected:?}"
+    );
+    let accepted = restore(&["--accept-damaged-log"]);
+    assert_eq!(accepted.code, 0, "{accepted:?}");
+    assert!(
+        NodeProcess::start(&restored, "b", None)
+            .run(&["topic", "list"])
+            .contains("first")
+    );
+}

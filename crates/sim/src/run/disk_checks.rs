@@ -5,11 +5,11 @@ use node::log_code;
 
 use super::Run;
 use super::availability::send_command;
-use crate::fleet::FIRST;
+use crate::fleet::{FIRST, HTTP_PORT};
 use crate::oracles::watch::Finding;
 use crate::reader::TRANSFERS;
 use crate::script::NodeSelector;
-use crate::world::{Nanos, SECOND};
+use crate::world::{Host, Nanos, SECOND};
 
 const REACTION_MAX: Nanos = 10 * SECOND;
 
@@ -23,6 +23,13 @@ impl Run {
                 "a full quorum rejects writes",
                 format!("a command returned {response:?}"),
             ));
+        }
+        for number in self.numbers() {
+            let admin = self.operator.admin().at(Host(number).address(HTTP_PORT).to_string());
+            let read = self.run_as_operator(REACTION_MAX, async move { admin?.streams().await })?;
+            if !matches!(read, Some(Ok(_))) {
+                return Err(("a full quorum serves reads", format!("node {number} returned {read:?}")));
+            }
         }
         let (admin, before) = (self.operator.admin().clone(), self.consumed.lock().committed);
         self.consumed.lock().trimmed = before;
