@@ -167,11 +167,11 @@ async fn upgrade_that_prevents_revert_is_reported() {
     let (blue, green, environment) = ledgers(1, 1).await;
     switch(&blue, &green);
     let package = concat!(env!("CARGO_MANIFEST_DIR"), "/../../apps/ledger-2");
-    CommandLine::of(&green).ok(&["app", "upgrade", package]);
+    CommandLine::of(&green).ok(&["app", "upgrade", "ledger", package]);
     for cluster in [&green, &blue] {
         finding(cluster, &environment, HealthCode::RevertUnavailable).await;
     }
-    CommandLine::of(&blue).ok(&["app", "upgrade", package]);
+    CommandLine::of(&blue).ok(&["app", "upgrade", "ledger", package]);
     let new = admin(&green, &environment);
     let is_healthy = async || new.health().await.ok().filter(|it| it.ok);
     until_some(&environment, "health", is_healthy).await;
