@@ -98,7 +98,8 @@ pub(super) fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<u64>, Error>
     let entries = disk.list(directory).map_err(Error::disk(directory))?;
     let misplaced = |entry: &&environment::Entry| entry.is_dir && segment::sequence_of(&entry.path).is_some();
     if let Some(entry) = entries.iter().find(misplaced) {
-        return Err(format::LOG_SEGMENT.unreadable(&entry.path, "it is a directory").into());
+        let detail = "it is a directory; remove it, and restart the node";
+        return Err(format::LOG_SEGMENT.unreadable(&entry.path, detail).into());
     }
     let mut sequences: Vec<u64> = entries
         .iter()
