@@ -24,7 +24,9 @@ impl Run {
                 format!("a command returned {response:?}"),
             ));
         }
-        for number in self.numbers() {
+        let mut running = self.numbers();
+        running.retain(|number| self.stopped_machine(NodeSelector::Node(*number)).is_none());
+        for number in running {
             let admin = self.operator.admin().at(Host(number).address(HTTP_PORT).to_string());
             let read = self.run_as_operator(REACTION_MAX, async move { admin?.streams().await })?;
             if !matches!(read, Some(Ok(_))) {
