@@ -38,7 +38,7 @@ impl Upgrades {
         let problem = |application: &ApplicationInfo| {
             ProblemKind::RevertUnavailable.with(format!(
                 "{} was upgraded after the cutover, so the cutover cannot be reverted: revert the upgrade, repeat it in \
-                 cluster {}, or run `seachange migrate finalize`",
+                 cluster {} with --here, or run `seachange migrate finalize`",
                 application.name,
                 catalog.cluster.id.name()
             ))

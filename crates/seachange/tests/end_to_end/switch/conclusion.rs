@@ -171,7 +171,7 @@ async fn upgrade_that_prevents_revert_is_reported() {
     for cluster in [&green, &blue] {
         finding(cluster, &environment, HealthCode::RevertUnavailable).await;
     }
-    CommandLine::of(&blue).ok(&["app", "upgrade", "ledger", package]);
+    CommandLine::of(&blue).ok(&["app", "upgrade", "ledger", package, "--here"]);
     let new = admin(&green, &environment);
     let is_healthy = async || new.health().await.ok().filter(|it| it.ok);
     until_some(&environment, "health", is_healthy).await;
