@@ -30,7 +30,7 @@ const SOURCES: [&str; 5] = [
 ];
 /// The limit on the total size of the checked-in modules, which stay in the repository's history permanently. The
 /// interpreter in `transform` and the regular expressions in `documents` account for more than half of it.
-const MODULE_BYTES_MAX: u64 = 2_400_000;
+const MODULE_BYTES_MAX: u64 = 2_500_000;
 /// The build profile. A panic in a guest is a trap, so unwinding is unnecessary. Size matters more than speed.
 const PROFILE: [&str; 6] = [
     "profile.release.opt-level=\"s\"",

@@ -135,11 +135,14 @@ pub use tables::model::indexes::bounds::{covers, row_key};
 pub use tables::model::indexes::field_value::FieldValue;
 pub use tables::model::indexes::{DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex};
 pub use tables::model::moves::{
-    Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, RunningMoves, StoredMove, TableMove,
+    Direction, FillTable, MoveProgram, Moves, PendingMove, RecordedMove, Rename, RunningMoves, StoredMove, TableMove,
 };
 pub use tables::model::row_schema::RowSchema;
+pub use tables::model::steps::spec::{Grouping, TableStep};
+pub use tables::model::steps::{BoundStep, PendingStep, RunningStep, RunningSteps, StepStatus, Steps};
 pub use tables::model::timers::{EXPIRY, ResolveTimers, TIMERS, TimerAction};
 pub use tables::moves::{next_move, planned as planned_moves};
 pub use tables::remainders;
+pub use tables::steps::plan::planned as planned_steps;
 pub use tables::timers::FAILED_TIMERS;
 pub use wording::{translate, translate_about, translate_with};

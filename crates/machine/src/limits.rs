@@ -84,6 +84,16 @@ pub const CONVERSION_SAMPLES_MAX: usize = 16;
 pub const INDEXES_OF_TABLE_MAX: usize = 8;
 /// The maximum number of moves between the tables of two versions.
 pub const MOVES_MAX: usize = 64;
+/// The maximum number of steps that a version declares.
+pub const STEPS_MAX: usize = 64;
+/// The maximum number of rows in a step's group, in either layout.
+pub const STEP_GROUP_ROWS_MAX: usize = 1000;
+/// The maximum size of the keys and documents in a step's group, and of its lookups.
+pub const STEP_GROUP_BYTES_MAX: usize = 2 << 20;
+/// The maximum number of different lookups in one call of a step's function.
+pub const STEP_LOOKUPS_MAX: usize = 128;
+/// The maximum number of groups that a write can change after the switch, because a step's `down` looks up the written row.
+pub const STEP_DEPENDENTS_MAX: usize = 1000;
 /// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 4;
 /// The maximum length of a string that an index can order. All longer strings share one position in the index.

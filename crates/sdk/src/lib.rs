@@ -18,6 +18,8 @@ mod call;
 mod call_result;
 mod caller;
 mod context;
+#[cfg(feature = "steps")]
+mod group;
 mod host;
 mod index;
 mod input;
@@ -42,6 +44,8 @@ pub use call::Call;
 pub use call_result::{CallOutcome, CallResponse, CallResult, GaveUp};
 pub use caller::Caller;
 pub use context::Context;
+#[cfg(feature = "steps")]
+pub use group::Group;
 pub use host::Host;
 pub use index::IndexScan;
 pub use input::{Command, Migration, Query};

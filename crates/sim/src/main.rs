@@ -148,6 +148,7 @@ fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
         Suite::Founding => " --suite founding",
         Suite::Tiering => " --suite tiering",
         Suite::Reverts => " --suite reverts",
+        Suite::Steps => " --suite steps",
         Suite::Disks => " --suite disks",
     };
     let report_progress = |seed: u64, failure: &str| {

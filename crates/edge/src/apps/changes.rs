@@ -87,7 +87,10 @@ fn summary(catalog: &Catalog, id: ChangeId, change: &Change) -> ChangeSummary {
             shown.from = upgrade.from.map(|version| version.0);
             shown.to = Some(upgrade.to.0);
             let moving = catalog.moving(&upgrade.application);
-            shown.moves_approved = moving.is_some_and(|moving| moving.change == id && moving.approved);
+            shown.moves_approved = moving.is_some_and(|moving| moving.change == id && moving.approved)
+                || catalog
+                    .stepping(&upgrade.application)
+                    .is_some_and(|it| it.change == id && it.approved);
         }
         Subject::Level(raise) => {
             shown.from = Some(raise.from.0.into());

@@ -46,6 +46,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let preview = change::preview(&catalog, &plan, &safeguards);
 
     let moved = moves::size(&api, &plan, &preview.moves).await?;
+    let stepped = crate::tables::steps::sizes(&api, &plan, &safeguards).await?;
     let unmatched = unmatched_fields::check(&api, &plan, &safeguards, &preview.moves).await;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
@@ -65,6 +66,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Result<Json<PlanPreview>,
     let checks = preconditions
         .chain(rewritten)
         .chain(moved)
+        .chain(stepped)
         .chain(unmatched)
         .chain(overlap)
         .chain(dropped_usage)

@@ -14,8 +14,8 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 /// List an application's internal commands
 ///
 /// Returns the commands that only the application's timers and calls can run, and the endpoints that it may call.
-/// Manifests in responses omit the fields `internal`, `endpoints`, `chain` and a table's `schema`, because released
-/// clients would reject them. This response includes all four.
+/// Manifests in responses omit the fields `internal`, `endpoints`, `steps`, `chain` and a table's `schema`, because released
+/// clients would reject them. This response includes all five.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/internal-commands", tag = "applications", operation_id = "list_internal_commands",
     responses((status = 200, description = "Command names by version.", body = InternalCommands), Problems),
@@ -38,9 +38,20 @@ pub(crate) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
             let tables = response.row_schemas.entry(version.0).or_default();
             tables.insert(table.clone(), schema.text().to_owned());
         }
+        if !contract.steps.is_empty() {
+            response.steps.insert(
+                version.0,
+                contract.steps.iter().map(super::convert::steps::show).collect(),
+            );
+        }
         if !contract.endpoints.is_empty() {
             response.endpoints.insert(version.0, contract.endpoints.clone());
         }
     }
+    if let Some(active) = catalog.active_version(&application) {
+        let applied = catalog.applied_steps(&application, active.manifest.version).into_iter();
+        response.applied_steps = applied.map(|(name, version)| (name, version.0)).collect();
+    }
+    response.has_open_steps = catalog.has_open_steps(&application);
     Ok(Json(response))
 }

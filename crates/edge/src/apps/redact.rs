@@ -66,12 +66,19 @@ pub(crate) fn application_for(catalog: &Catalog, mut app: ApplicationInfo, to: O
     for index in app.indexes.iter_mut().filter(|it| is_hidden(&it.table)) {
         index.samples.clear();
     }
-    for one in app
-        .moves
-        .iter_mut()
-        .filter(|it| is_hidden(&it.from) || is_hidden(&it.to))
-    {
-        one.samples.clear();
+    let steps = catalog.stepping(&name).map_or(&[][..], |it| &it.steps);
+    let first_step = app.moves.len().saturating_sub(steps.len());
+    for (position, one) in app.moves.iter_mut().enumerate() {
+        let is_hidden = match position
+            .checked_sub(first_step)
+            .and_then(|position| steps.get(position))
+        {
+            Some(step) => step.bound.spec.table_names().any(|table| is_hidden(table)),
+            None => is_hidden(&one.from) || is_hidden(&one.to),
+        };
+        if is_hidden {
+            one.samples.clear();
+        }
     }
     app
 }

@@ -230,11 +230,11 @@ fn switched_upgrade<'a>(
 /// Returns the tables of the previous version that a switched upgrade reshapes or moves.
 fn converted_tables<'a>(catalog: &Catalog, upgrade: &'a Upgrade) -> BTreeMap<TableId, &'a str> {
     let application = catalog.applications.get(&upgrade.application);
-    let moving = catalog.moving(&upgrade.application);
+
     let tables = upgrade.tables_before.iter().filter_map(|(name, id)| {
         let shape_in = |version: Version| Some(application?.versions.get(&version)?.manifest.table(name)?.shape);
         let shapes = shape_in(upgrade.from?).zip(shape_in(upgrade.to));
-        let is_moved = moving.is_some_and(|moving| moving.moves.iter().any(|one| one.from == *id));
+        let is_moved = catalog.replaced_table(&upgrade.application, *id).is_some();
         (is_moved || shapes.is_some_and(|(from, to)| from != to)).then_some((*id, name.as_str()))
     });
     tables.collect()

@@ -8,6 +8,7 @@ pub(crate) mod overlapping_moves;
 pub(crate) mod remainders;
 pub(crate) mod service;
 pub(crate) mod spec;
+pub(crate) mod steps;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
 pub(crate) mod unmatched_fields;

@@ -11,7 +11,7 @@ use crate::http::cursor::Range;
 use crate::limits::MOVE_COUNT_TIME_MAX;
 use crate::service::{Api, Scan};
 
-/// Returns the progress of an application's moves.
+/// Returns the progress of an application's moves, followed by that of its steps.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
     let moving = catalog.moving(application).into_iter();
     let moves = moving.flat_map(|moving| moving.moves.iter().map(move |progress| (moving, progress)));
@@ -29,7 +29,7 @@ pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
         paused: moving.paused,
         rows_per_second: moving.rate,
     });
-    records.collect()
+    records.chain(super::steps::records(catalog, application)).collect()
 }
 
 /// Estimates the rows, bytes and time that a plan's moves require. It scans the local tables for a limited time, and
@@ -77,7 +77,7 @@ pub(crate) async fn size(
     Ok((!moves.is_empty()).then(|| PlanCheck::new("moves", Verdict::Met, what)))
 }
 
-fn in_units(bytes: usize) -> String {
+pub(super) fn in_units(bytes: usize) -> String {
     match bytes {
         0..0x2800 => format!("{bytes} bytes"),
         0x2800..0xa0_0000 => format!("{} KiB", bytes >> 10),

@@ -133,6 +133,7 @@ fn may_list(stores: &[Store], id: TableId, may_read: impl Fn(&str) -> bool) -> b
     let store = stores.iter().find(|store| store.id == id);
     store.is_some_and(|store| match &store.contents {
         Contents::Moved { moves, .. } => moves.moves.iter().all(|one| may_read(&one.spec.from)),
+        Contents::Step { step, .. } => step.spec.table_names().all(|table| may_read(table)),
         Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => true,
     })
 }
@@ -203,7 +204,9 @@ pub(crate) async fn check_rewritten(
         );
         if catalog.allows(caller, &Action::within(Right::Read, application, &summary.table)) {
             let (store, after, limit) = (summary.store, Bytes::new(), SAMPLED_RECORDS_MAX);
-            let (_, page) = read(api, application, remainders::Request::Values { store, after, limit }).await?;
+            let (_, mut page) = read(api, application, remainders::Request::Values { store, after, limit }).await?;
+            page.values
+                .retain(|it| catalog.allows(caller, &Action::within(Right::Read, application, &it.table)));
             what += &describe_rewritten_keys(page.values);
         }
         checks.push(PlanCheck::new("rewritten_rows", Verdict::Met, what));

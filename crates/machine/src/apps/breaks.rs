@@ -1,6 +1,8 @@
 //! Detects the breaking changes of a planned version: dropped commands, and events that existing consumers cannot read.
 
 use super::preconditions::active_manifest;
+use crate::Manifest;
+use crate::tables::model::schema::{Compatibility, Schema, compare_payloads};
 use crate::tables::moves;
 use crate::{Break, Catalog, Contract, PlanApplication, Safeguards, TimeMs};
 
@@ -48,13 +50,16 @@ pub fn tables_dropped<'c>(
     safeguards: &Safeguards,
 ) -> Vec<(&'c str, Option<TimeMs>)> {
     let moved = moves::planned(catalog, plan, safeguards.moves());
+    let steps = crate::planned_steps(catalog, plan, safeguards);
     let ids = catalog.applications.get(&plan.manifest.application);
     let tables = active_manifest(catalog, plan)
         .into_iter()
         .flat_map(|before| &before.tables);
     let dropped = tables.filter(|table| {
         let name = &table.name;
-        plan.manifest.table(name).is_none() && !moved.iter().any(|one| one.from == *name)
+        plan.manifest.table(name).is_none()
+            && !moved.iter().any(|one| one.from == *name)
+            && !steps.iter().any(|it| it.from.contains_key(name))
     });
     let written = |name: &str| catalog.written.get(ids?.tables.get(name)?).copied();
     dropped
@@ -70,11 +75,23 @@ pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Sa
     };
     let nothing = Contract::default();
     let after = safeguards.contract.as_deref().unwrap_or(&nothing);
-    let before = catalog.contract(&active.application, active.version);
+    dropped_between(
+        (active, catalog.contract(&active.application, active.version)),
+        (&plan.manifest, after),
+    )
+}
+
+/// Returns the name and payload version of every command that clients can send to one version, but not to the next.
+#[must_use]
+pub fn dropped_between<'c>(
+    (active, before): (&'c Manifest, Option<&'c Contract>),
+    (manifest, after): (&Manifest, &Contract),
+) -> Vec<(&'c str, u16)> {
+    let nothing = Contract::default();
     let becomes_internal =
         |name: &str| after.internal.contains(name) && !before.unwrap_or(&nothing).internal.contains(name);
     let taken =
-        |name: &str, version: u16| after.upcasts_of(&plan.manifest, name, version).is_some() && !becomes_internal(name);
+        |name: &str, version: u16| after.upcasts_of(manifest, name, version).is_some() && !becomes_internal(name);
     let as_they_are = active
         .commands
         .iter()
@@ -84,4 +101,11 @@ pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Sa
         .chain(upcast_versions.map(|upcast| (upcast.command.as_str(), upcast.from)))
         .filter(|(name, version)| !taken(name, *version))
         .collect()
+}
+
+/// Returns whether the payload schema `after` is known to reject a payload that `before` accepts.
+#[must_use]
+pub fn narrows_payload(before: &str, after: &str) -> bool {
+    let [before, after] = [before, after].map(|it| Schema::parse(it.as_bytes()));
+    matches!(compare_payloads(&before, &after), Compatibility::Incompatible { .. })
 }

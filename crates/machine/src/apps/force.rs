@@ -48,6 +48,13 @@ pub(crate) fn force(
         contract: (!contract.is_empty()).then(|| Box::new(contract)),
         ..Safeguards::default()
     };
+    if let Some(step) = crate::planned_steps(catalog, &plan, &safeguards).first() {
+        let reason = format!(
+            "version {to} has the step {}, which a replay cannot run: start after its upgrade",
+            step.name
+        );
+        return Err(refused("rows_unmoved", reason));
+    }
     let refusals = preconditions::check_trial(catalog, &plan, &safeguards)?;
     let PlanApplication { manifest, code, .. } = plan;
     // Collect the stored shapes first, because the forced version may replace one with the same number.

@@ -48,6 +48,7 @@ impl Catalog {
             }
         }
         callable.extend(self.stores(name).iter().filter_map(|store| Some(store.moves()?.to)));
+        callable.extend(self.stores(name).iter().filter_map(|store| Some(store.step()?.version)));
         callable
     }
 
@@ -59,6 +60,7 @@ impl Catalog {
             .filter_map(|store| store.moves())
             .flat_map(|it| &it.moves);
         let sources = moves.filter(|one| one.spec.from == table).map(|one| one.from_shape);
+        let sources = sources.chain(stores.clone().filter_map(|it| Some(it.step()?.old.get(table)?.1)));
         let shapes = stores.filter(|it| it.table == table).filter_map(|it| it.shape());
         shapes.chain(sources).collect()
     }

@@ -4,6 +4,7 @@ use super::breaks::{broken_events, dropped};
 use super::preconditions::{changed_schema, unconverted_shape, unsupported_wildcard};
 use crate::manifest::nested_pointers;
 use crate::tables::moves;
+use crate::tables::steps;
 use crate::{Break, Catalog, Contract, Feature, Manifest, PlanApplication, Safeguards, TableMove};
 
 /// Returns a JSON pointer into the manifest for the failed check `name` of a preview, or `None` if the manifest is not
@@ -17,6 +18,11 @@ pub fn locate_failure(
 ) -> Option<String> {
     let manifest = &plan.manifest;
     let contract = safeguards.contract.as_deref();
+    if name == "moves"
+        && let Err((pointer, _)) = steps::plan::check(catalog, plan, safeguards)
+    {
+        return Some(pointer);
+    }
     match name {
         "manifest" => Some(manifest.check().err()?.pointer),
         "newer" | "number" => Some("/version".to_owned()),
@@ -67,6 +73,7 @@ fn locate_in_contract(catalog: &Catalog, manifest: &Manifest, contract: &Contrac
     let mut indexes = nested_pointers(tables, "indexes");
     match contract.needs().filter(|feature| !catalog.has(*feature)) {
         Some(Feature::Indexes) => indexes.next(),
+        Some(Feature::Steps) => Some("/steps".to_owned()),
         Some(Feature::Moves) => Some("/moves".to_owned()),
         Some(Feature::ChainedConversions) => Some(manifest.table_pointer(contract.chains.keys().next()?) + "/chain"),
         Some(Feature::Calls) => Some("/endpoints".to_owned()),

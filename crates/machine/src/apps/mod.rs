@@ -24,7 +24,7 @@ pub(crate) mod verification;
 
 pub(crate) use absent::go_on_without;
 pub use absent::next_without;
-pub use breaks::{dropped, tables_dropped};
+pub use breaks::{dropped, dropped_between, narrows_payload, tables_dropped};
 pub use locate::locate_failure;
 pub(crate) use plan::{plan_application, plan_with_safeguards};
 pub use preview::{Check, Preview, PreviewStep, Verdict, preview};

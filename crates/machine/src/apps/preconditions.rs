@@ -8,6 +8,7 @@ use crate::manifest::TableSpec;
 use crate::tables::model::remainders::Contents;
 use crate::tables::model::schema::{Compatibility, Schema, compare_payloads};
 use crate::tables::moves;
+use crate::tables::steps;
 use crate::{
     ApplicationVersion, Break, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected,
     Feature, Manifest, MeterNumber, PlanApplication, RehearsalPlan, RowSchema, Safeguards, Shape, Stage, TRANSFORM,
@@ -401,6 +402,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         let what = match feature {
             Feature::Indexes => "the manifest declares indexes",
             Feature::Moves => "the manifest declares table moves",
+            Feature::Steps => "the manifest declares steps",
             Feature::ChainedConversions => "the manifest declares a chain of conversions",
             Feature::RowSchemas => "the manifest declares row schemas",
             Feature::Calls => "the manifest declares endpoints",
@@ -538,6 +540,7 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
 /// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
 /// to move rows.
 fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    steps::plan::check(catalog, plan, safeguards).map_err(|(_, refusal)| refusal)?;
     if safeguards.replace {
         return replacement::check_layout(catalog, plan, safeguards).map_err(|(_, refusal)| refusal);
     }
@@ -574,8 +577,8 @@ pub(super) fn unconverted_shape<'p>(
         if !is_retained && !application.tables.contains_key(&table.name) {
             continue;
         }
-        // The target of a move is a new table, whose rows are written in this version's shape.
-        if moved.iter().any(|one| one.to == table.name) {
+        // The target of a move or a step is a new table, whose rows are written in this version's shape.
+        if moved.iter().any(|one| one.to == table.name) || steps::plan::fills(catalog, plan, safeguards, &table.name) {
             continue;
         }
         let archived = catalog.archived_shapes(&manifest.application, &table.name);

@@ -7,6 +7,7 @@ use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check
 use crate::tables::model::schema::declares_more;
 use crate::tables::moves;
 use crate::tables::remainders::Purpose;
+use crate::tables::steps;
 use crate::{
     Aspect, Break, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan,
     Safeguards, TableIndex, TableMove, Upcast, Version,
@@ -21,7 +22,7 @@ pub struct Preview {
     pub checks: Vec<Check>,
     /// The steps that the change would take, in order.
     pub steps: Vec<PreviewStep>,
-    /// The source and target table of each move.
+    /// The source and target table of each move that copies rows.
     pub moves: Vec<(String, String)>,
 }
 
@@ -100,7 +101,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
     }
-    let moved = moves::performed(catalog, plan, safeguards).into_iter();
+    let moved = moves::renames::partition(catalog, plan, safeguards).1.into_iter();
     let moves = moved.map(|one| (one.from.clone(), one.to.clone())).collect();
     Preview {
         moves,
@@ -229,12 +230,14 @@ fn describe_finalization(
             tables.insert(table);
         }
     }
+    let steps = crate::planned_steps(catalog, plan, safeguards);
+    tables.extend(steps.iter().flat_map(|it| it.from.keys().map(String::as_str)));
     let what = "the change is finalized at the switch, so it cannot be reverted";
     if tables.is_empty() {
         return what.to_owned();
     }
     let (new, tables) = (plan.manifest.version, Vec::from_iter(tables).join(", "));
-    let report = if catalog.has(Feature::Remainders) && !safeguards.skip_scan {
+    let report = if catalog.has(Feature::Remainders) && !safeguards.skip_scan && steps.is_empty() {
         "and are reported afterwards"
     } else {
         "and may not be counted"
@@ -359,7 +362,9 @@ fn report_redeclared_tables(
     let now = catalog.applications.get(name).map(|application| &application.tables);
     let remaining = after.tables.iter().map(|table| &table.name);
     let unnamed = remaining.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
-    let unnamed = unnamed.filter(|table| moved.iter().all(|one| one.to != **table));
+    let unnamed = unnamed.filter(|table| {
+        moved.iter().all(|one| one.to != **table) && !steps::plan::fills(catalog, plan, safeguards, table)
+    });
     checks.extend(unnamed.filter_map(|table| {
         let last = catalog.last_with_table(name, table)?;
         let what = match catalog.retained_table(name, table) {
@@ -465,6 +470,11 @@ fn steps(
         step("prepare", describe_preparation(catalog, to), abort),
     ];
     steps.extend(describe_moves(catalog, plan, safeguards).map(|what| step("move", what, abort)));
+    steps.extend(
+        describe_steps(catalog, plan, safeguards)
+            .into_iter()
+            .map(|what| step("move", what, abort)),
+    );
     steps.extend(describe_backfill(catalog, plan, safeguards).map(|what| step("index", what, abort)));
     let Some(before) = before else {
         let what = format!("one log entry activates version {to} on every node, as soon as all voters are ready");
@@ -573,7 +583,7 @@ fn describe_preparation(catalog: &Catalog, to: Version) -> String {
 
 /// Describes the table moves before and after the switch.
 fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
-    let moved = moves::performed(catalog, plan, safeguards);
+    let (_, moved) = moves::renames::partition(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
     let then = if plan.finalize {
         "the source rows are deleted after the switch"
@@ -585,6 +595,28 @@ fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     Some(format!(
         "rows are moved from table {pairs}, in small batches while the cluster serves clients; {then}"
     ))
+}
+
+/// Describes the renames and the steps.
+fn describe_steps(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<String> {
+    let renames = moves::renames::partition(catalog, plan, safeguards).0.into_iter();
+    let renames = renames.map(|one| format!("table {} is renamed to {}, which copies nothing", one.from, one.to));
+    renames
+        .chain(
+            crate::planned_steps(catalog, plan, safeguards)
+                .into_iter()
+                .map(describe_step),
+        )
+        .collect()
+}
+
+fn describe_step(step: &crate::TableStep) -> String {
+    let [from, to] = [&step.from, &step.to].map(|tables| Vec::from_iter(tables.keys().cloned()).join(", "));
+    format!(
+        "step {} converts table {from} to table {to}, in small batches while the cluster serves clients; both layouts are kept \
+         in sync until the change is finalized",
+        step.name
+    )
 }
 
 /// Describes the backfill of new indexes.

@@ -149,6 +149,7 @@ impl Machine {
         catalog.forget_ended_scans();
         catalog.moves.remove(name);
         catalog.recorded_moves.remove(name);
+        catalog.steps.remove(name);
         catalog.discards.remove(name);
         catalog.feeds.remove(name);
         // Include the purge in the digest that the nodes compare.

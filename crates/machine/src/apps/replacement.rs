@@ -78,8 +78,16 @@ pub(super) fn check_layout(
         .iter()
         .find(|stored| !is_declared(stored))
         .map(|stored| &stored.spec);
+    let renames = catalog.renames_of(&manifest.application).iter().map(|it| &it.spec);
+    let keeps_rename = |spec: &&TableMove| {
+        let schema = safeguards.contract.as_ref().and_then(|it| it.row_schemas.get(&spec.to));
+        declared.iter().any(|one| continues(one, spec))
+            && schema == catalog.row_schema(&active.application, active.version, &spec.to)
+    };
+    let changed = changed.or_else(|| renames.clone().find(|it| !keeps_rename(it)));
+    let specs = running.iter().map(|it| &it.spec).chain(renames);
     let mut unapplied = moves::unapplied(catalog, active, manifest, declared);
-    let added = unapplied.find(|one| running.iter().all(|stored| !stored.spec.has_tables_of(one)));
+    let added = unapplied.find(|one| specs.clone().all(|spec| !spec.has_tables_of(one)));
     let Some(one) = changed.or(added) else {
         return Ok(());
     };

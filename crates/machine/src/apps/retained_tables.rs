@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::preconditions;
 use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, World};
+use crate::tables::model::steps::spec::Layout;
 use crate::{
     Catalog, Change, Decision, Feature, Index, Manifest, PurgeTable, Read, Stage, Stop, TableId, Upgrade, Version,
     limits, refused,
@@ -86,7 +87,8 @@ impl Catalog {
         let is_named = |name: &String| now.is_some_and(|now| now.contains_key(name));
         let mut retained = self.retained_tables.remove(application).unwrap_or_default();
         retained.extend(before.iter().map(|(name, id)| (name.clone(), *id)));
-        retained.retain(|name, _| !is_named(name));
+        let is_renamed = |id: &TableId| self.renames_of(application).iter().any(|it| it.table == *id);
+        retained.retain(|name, id| !is_named(name) && !is_renamed(id));
         if !retained.is_empty() {
             self.retained_tables.insert(application.to_owned(), retained);
         }
@@ -175,7 +177,11 @@ impl Machine {
             return Ok(preconditions::change_running(id, running, upgrade));
         }
         crate::tables::remainders::stores::discard(self.catalog_mut(), application, &|store| {
-            store.rows_of() == Some(id) || store.has_source(id)
+            store.rows_of() == Some(id)
+                || store.has_source(id)
+                || store
+                    .step()
+                    .is_some_and(|it| it.converted(Layout::Old).any(|(_, old)| old == id))
         });
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();

@@ -4,13 +4,14 @@ use super::preconditions::active_manifest;
 use crate::manifest::TableSpec;
 use crate::tables::model::schema::{Compatibility, compare, find_rename};
 use crate::tables::remainders::fields;
+use crate::tables::steps;
 use crate::tables::{checks, moves};
 use crate::{Catalog, Feature, Manifest, PlanApplication, RowSchema, Safeguards, TableMove, Version, truncate_middle};
 
 /// The length to which a field's pointer is shortened in a message.
 const FIELD_BYTES_MAX: usize = 200;
 
-/// Returns the plan's tables with their new schemas.
+/// Returns the plan's tables with their new schemas, except for those that steps fill.
 fn tables<'p>(
     catalog: &Catalog,
     plan: &'p PlanApplication,
@@ -23,6 +24,7 @@ fn tables<'p>(
     plan.manifest
         .tables
         .iter()
+        .filter(|table| !steps::plan::fills(catalog, plan, safeguards, &table.name))
         .map(|table| (table, schema(table)))
         .collect()
 }
@@ -190,7 +192,7 @@ pub(super) fn describe_check(catalog: &Catalog, plan: &PlanApplication, safeguar
             .contract
             .as_ref()
             .and_then(|it| it.row_schemas.get(&table.name));
-        if moved.iter().any(|one| one.to == table.name) {
+        if moved.iter().any(|one| one.to == table.name) || steps::plan::fills(catalog, plan, safeguards, &table.name) {
             return schema.is_some();
         }
         catalog.table_of(name, active.version, &table.name).is_some()

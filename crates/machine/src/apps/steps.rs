@@ -8,6 +8,7 @@ use super::{conversion, gc, replacement, report};
 use crate::change::lifecycle;
 use crate::tables::moves::{applied, partial};
 use crate::tables::remainders::stores;
+use crate::tables::steps;
 use crate::tables::{checks, indexes};
 use crate::{
     AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Feature, Index, RevertCause, Stage, Step,
@@ -138,7 +139,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     let safeguards = catalog.safeguards(id).cloned();
     let moved = unmoved(catalog, id);
     let unreadable = checks::failed(catalog, id);
-    let has_unfit_rows = moved.is_some() || !unreadable.is_empty();
+    let has_unfit_rows = moved.is_some() || !unreadable.is_empty() || steps::waits_for_approval(catalog, id);
     let rehearsal = catalog.rehearsals.entry(id).or_default();
     if let Some(window) = rehearsal.divergent_window {
         let reason = format!(
@@ -159,6 +160,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     if let Some(moving) = moved.and_then(|name| catalog.moves.get_mut(&name)?.running.as_mut()) {
         moving.approved = true;
     }
+    steps::approve(catalog, id);
     for id in unreadable {
         if let Some(check) = catalog.row_check_mut(id) {
             check.approved = true;
@@ -214,8 +216,7 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     application.history.push((index, from));
     catalog.rebind_feeds(&name, index);
     // The target tables of moves need not be retained, because all of their rows were propagated back.
-    let moving = catalog.moving(&name);
-    gone.retain(|_, id| !moving.is_some_and(|moving| moving.is_target(*id)));
+    gone.retain(|_, id| !catalog.is_filled_table(&name, *id));
     catalog.keep_tables(&name, &gone);
     if let Some(upgrade) = catalog.changes.get_mut(&id).and_then(Change::upgrade_mut) {
         // At level 1, this is the only record of the tables that only the reverted version declared.

@@ -11,7 +11,8 @@ pub(crate) mod model;
 pub use crate::apps::rehearsal::next_window;
 pub use crate::apps::verification::next_verification;
 pub use crate::apps::{
-    Check, Preview, PreviewStep, Verdict, dropped, locate_failure, next_without, preview, tables_dropped,
+    Check, Preview, PreviewStep, Verdict, dropped, dropped_between, locate_failure, narrows_payload, next_without,
+    preview, tables_dropped,
 };
 pub use crate::members::check_members;
 pub use dispatch::report;

@@ -79,10 +79,24 @@ impl Machine {
                 .ready(&version.manifest, &version.code)
                 .map_err(Stop::from)?;
         }
-        // Upcasts, downcasts and moves also need the transform application.
+        // Upcasts, downcasts, moves and steps also need the transform application.
         let contracts = self.catalog.contracts.get(name).into_iter().flatten();
+        let has_steps = |version: crate::Version| {
+            let running = self
+                .catalog
+                .stepping(name)
+                .into_iter()
+                .flat_map(|it| &it.steps)
+                .map(|it| &it.bound);
+            running
+                .chain(self.catalog.stores(name).iter().filter_map(|it| it.step()))
+                .any(|it| it.version == version)
+        };
         let contracts = contracts
-            .filter(|(version, contract)| contract.has_casts() && !self.catalog.is_retired(name, **version))
+            .filter(|(version, contract)| {
+                contract.transform.is_some() && has_steps(**version)
+                    || contract.has_casts() && !self.catalog.is_retired(name, **version)
+            })
             .map(|(_, contract)| contract);
         let reverted = self.catalog.stores(name).iter().filter_map(|store| store.moves());
         let moves = self.catalog.moving(name).into_iter().chain(reverted);

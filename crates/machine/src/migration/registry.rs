@@ -233,6 +233,8 @@ fields!(Catalog {
     lineage: [Migrations],
     remainders: [Remainders],
     recorded_moves: [Changes],
+    steps: [Changes],
+    renames: [Changes],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],

@@ -133,6 +133,12 @@ impl Catalog {
             let moves = moving.moves.iter().zip(0..).filter(|(it, _)| it.done.is_none());
             running.extend(moves.map(|(_, number)| (moving.links, number)));
         }
+        running.extend(
+            self.steps
+                .values()
+                .flat_map(|it| &it.running)
+                .map(|it| (it.ledger, it.scan)),
+        );
         for (name, conversions) in self.conversions.iter() {
             let tables = conversions.iter().filter(|(_, it)| it.done.is_none());
             let ids = tables.filter_map(|(table, _)| self.applications.get(name)?.tables.get(table));

@@ -7,4 +7,5 @@ pub(crate) mod indexes;
 pub(crate) mod model;
 pub(crate) mod moves;
 pub mod remainders;
+pub(crate) mod steps;
 pub(crate) mod timers;

@@ -74,16 +74,23 @@ fn rows_per_batch(rate: u64) -> u64 {
 }
 
 fn move_rows(catalog: &Catalog) -> Option<Batch> {
-    catalog.moves.keys().find_map(|application| {
-        let rate = catalog.moving(application)?.rate;
-        let rows = rows_per_batch(rate);
-        Some(Batch {
-            body: Body::FillTable(next_move(catalog, application, rows)?),
-            rows,
-            rate,
-            is_awaited: true,
+    catalog
+        .moves
+        .keys()
+        .chain(catalog.steps.keys())
+        .find_map(|application| {
+            let rate = catalog
+                .moving(application)
+                .map(|it| it.rate)
+                .or_else(|| Some(catalog.stepping(application)?.rate))?;
+            let rows = rows_per_batch(rate);
+            Some(Batch {
+                body: Body::FillTable(next_move(catalog, application, rows)?),
+                rows,
+                rate,
+                is_awaited: true,
+            })
         })
-    })
 }
 
 fn fills(catalog: &Catalog) -> impl Iterator<Item = Batch> {

@@ -55,6 +55,7 @@ mod send_file;
 mod served;
 mod settings;
 mod signed;
+mod steps;
 mod switch;
 mod tables;
 mod timers;

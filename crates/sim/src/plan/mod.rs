@@ -38,6 +38,8 @@ pub enum Suite {
     Reverts,
     /// Damaged, hung, slow and full disks, and slow links
     Disks,
+    /// Upgrades and reverts with a step over groups of rows, compared with a model
+    Steps,
 }
 
 impl Suite {
@@ -51,6 +53,10 @@ impl Suite {
             Suite::Founding => founding::plan(seed),
             Suite::Tiering => tiering::plan(seed),
             Suite::Reverts => reverts::plan(seed),
+            Suite::Steps => Script {
+                workloads: vec![crate::workloads::Workload::Steps],
+                ..reverts::plan(seed)
+            },
             Suite::Disks => episodes::disks::plan(seed),
         }
     }

@@ -57,11 +57,13 @@ pub enum Workload {
     Reverts,
     /// Upgrades and reverts of small applications, each of which checks one guarantee.
     Releases,
+    /// Upgrades and reverts of an application with a step.
+    Steps,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Workload; 11] = [
+    pub const ALL: [Workload; 12] = [
         Workload::Kafka,
         Workload::Tokens,
         Workload::Documents,
@@ -73,6 +75,7 @@ impl Workload {
         Workload::Calls,
         Workload::Reverts,
         Workload::Releases,
+        Workload::Steps,
     ];
 
     /// Returns whether the workload can continue on the other cluster after a takeover. The action `migrate` does not
@@ -88,6 +91,7 @@ impl Workload {
                 | Workload::KafkaRecovery
                 | Workload::Reverts
                 | Workload::Releases
+                | Workload::Steps
         )
     }
 
@@ -101,7 +105,12 @@ impl Workload {
     fn has_own_plans(self) -> bool {
         matches!(
             self,
-            Workload::Migration | Workload::KafkaRecovery | Workload::Calls | Workload::Reverts | Workload::Releases
+            Workload::Migration
+                | Workload::KafkaRecovery
+                | Workload::Calls
+                | Workload::Reverts
+                | Workload::Releases
+                | Workload::Steps
         )
     }
 
@@ -120,6 +129,7 @@ impl Workload {
             Workload::Calls => "calls",
             Workload::Reverts => "reverts",
             Workload::Releases => "releases",
+            Workload::Steps => "steps",
         }
     }
 
@@ -137,6 +147,7 @@ impl Workload {
             Workload::Calls => Feature::Calls,
             Workload::Reverts => Feature::Remainders,
             Workload::Releases => Feature::RowChecks,
+            Workload::Steps => Feature::Steps,
         }
     }
 
@@ -154,6 +165,7 @@ impl Workload {
             Workload::Calls => calls::run(context).await,
             Workload::Reverts => reverts::run(context).await,
             Workload::Releases => releases::run(context).await,
+            Workload::Steps => releases::steps::run(context).await,
         }
     }
 }
@@ -182,6 +194,9 @@ pub fn native_applications(workloads: &[Workload], steps: &[MigrationStep]) -> V
     }
     if workloads.contains(&Workload::Releases) {
         all.extend(releases::versions());
+    }
+    if workloads.contains(&Workload::Steps) {
+        all.extend(releases::steps::versions());
     }
     all
 }

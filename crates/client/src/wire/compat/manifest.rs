@@ -85,6 +85,7 @@ impl From<Manifest> for AppManifest {
             streams: manifest.streams,
             expected_differences: manifest.expected_differences,
             moves: convert_all(manifest.moves),
+            steps: Vec::new(),
             config: manifest.config,
             endpoints: BTreeSet::new(),
         }

@@ -5,6 +5,7 @@
 
 mod moves;
 mod schema;
+pub(crate) mod steps;
 
 use client::wire::{self, CodeSource, Named, VersionInfo};
 use machine::manifest::{CommandSpec, Error, TableSpec};
@@ -59,6 +60,12 @@ pub(crate) fn read_contract(manifest: &wire::AppManifest) -> Result<Option<Contr
         differences: differences.collect::<Result<_, _>>()?,
         indexes: manifest.tables.iter().flat_map(indexes_of).collect(),
         moves: moves::read(manifest)?,
+        steps: manifest
+            .steps
+            .iter()
+            .enumerate()
+            .map(steps::read)
+            .collect::<Result<_, _>>()?,
         internal: manifest.internal_commands(),
         endpoints: manifest.endpoints.clone(),
         chains: manifest.tables.iter().filter_map(chain_of).collect(),

@@ -115,9 +115,45 @@ impl Source {
         }
     }
 
+    /// Rejects a migration between layouts that differ by a step, or that may come to do so.
+    async fn reject_steps(&self, catalog: &Catalog) -> Result<(), ApiError> {
+        let (name, theirs) = (&self.application, self.layout.version.0);
+        let Some(own) = catalog
+            .active_version(name)
+            .filter(|_| !catalog.is_builtin_documents(name))
+        else {
+            return Ok(());
+        };
+        let (own, source) = (
+            own.manifest.version,
+            self.admin.internal_commands(name).await.map_err(remote_error)?,
+        );
+        if source.has_open_steps || catalog.has_open_steps(name) {
+            return Err(refusal(format!(
+                "an upgrade of {name} with steps is open in one of the clusters: finalize or revert it first"
+            )));
+        }
+        let applied = catalog.applied_steps(name, own);
+        let only_here = applied
+            .iter()
+            .find(|(step, since)| since.0 > theirs && !source.applied_steps.contains_key(*step));
+        let only_there = source
+            .applied_steps
+            .iter()
+            .find(|(step, since)| **since > own.0 && !applied.contains_key(*step));
+        match only_here.map(|it| it.0).or(only_there.map(|it| it.0)) {
+            Some(step) => Err(refusal(format!(
+                "versions {theirs} and {own} of {name} differ by the step {step}, which a migration cannot run: run the same version \
+                 in both clusters, and upgrade in place before or after the migration"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns a mapping with the moves from the source's version to this cluster's. Fails if they cannot run.
     pub(super) async fn moves(&self, catalog: &Catalog) -> Result<Mapping, ApiError> {
         let (application, version) = (&self.application, self.layout.version);
+        self.reject_steps(catalog).await?;
         let moves = Mapping::between(catalog, application, version, &self.layout.tables).map_err(refusal)?;
         let local = catalog.active_version(application).map(|local| local.manifest.version);
         let is_unchecked = moves.moves.is_empty() && !catalog.is_builtin_documents(application);

@@ -41,6 +41,8 @@ pub struct Contract {
     pub chains: BTreeMap<String, Vec<Shape>>,
     /// The schemas of rows, by table.
     pub row_schemas: BTreeMap<String, RowSchema>,
+    /// Conversions of groups of rows from earlier layouts.
+    pub steps: Vec<crate::TableStep>,
 }
 
 /// The schema of one payload version of a command.
@@ -108,6 +110,7 @@ impl Contract {
     pub(crate) fn needs(&self) -> Option<Feature> {
         // The first match is returned, so the highest level comes first.
         let needs = [
+            (!self.steps.is_empty(), Feature::Steps),
             (!self.chains.is_empty(), Feature::ChainedConversions),
             (!self.row_schemas.is_empty(), Feature::RowSchemas),
             (!self.endpoints.is_empty(), Feature::Calls),
@@ -144,7 +147,15 @@ impl Contract {
         let upcasts = self.upcasts.iter().map(|cast| (cast.describe(), cast.program.as_str()));
         let conditions = self.differences.iter().filter_map(DeclaredDifference::program);
         let moves = self.moves.iter().flat_map(TableMove::programs);
-        upcasts.chain(self.events.programs()).chain(conditions).chain(moves)
+        let steps = self.steps.iter().flat_map(|step| {
+            step.jq_programs()
+                .map(|(field, program)| (format!("`{field}` of step {}", step.name), program))
+        });
+        upcasts
+            .chain(self.events.programs())
+            .chain(conditions)
+            .chain(moves)
+            .chain(steps)
     }
 
     /// Returns a [pointer](Error::pointer) to each of [`Contract::programs`], in the same order.
@@ -161,7 +172,15 @@ impl Contract {
         let moves = self.moves.iter().zip(TableMove::pointers(&self.moves));
         let moves =
             moves.flat_map(|(one, pointer)| one.program_fields().map(move |field| format!("{pointer}/{field}")));
-        casts.map(|cast| cast + "/program").chain(conditions).chain(moves)
+        let steps = self.steps.iter().enumerate().flat_map(|(position, step)| {
+            step.jq_programs()
+                .map(move |(field, _)| format!("/steps/{position}/{field}"))
+        });
+        casts
+            .map(|cast| cast + "/program")
+            .chain(conditions)
+            .chain(moves)
+            .chain(steps)
     }
 
     fn upcast_pointers(&self, manifest: &Manifest) -> impl Iterator<Item = String> {
@@ -237,6 +256,7 @@ impl Contract {
         }
         indexes::check(&self.indexes, manifest)?;
         moves::check(&self.moves, manifest)?;
+        crate::tables::model::steps::spec::check(&self.steps)?;
         self.events.check(manifest)
     }
 
@@ -260,6 +280,7 @@ impl Contract {
             (self.config.len(), "/config"),
             (self.indexes.to_bytes().len(), "/tables"),
             (self.moves.to_bytes().len(), "/moves"),
+            (self.steps.to_bytes().len(), "/steps"),
         ];
         let largest = programs
             .zip(self.program_pointers(manifest))
@@ -280,6 +301,7 @@ impl Contract {
             + optional_bytes(&self.differences)
             + optional_bytes(&self.indexes)
             + optional_bytes(&self.moves)
+            + optional_bytes(&self.steps)
             + self.config.len();
         if bytes > limits::CONTRACT_BYTES_MAX {
             return Err(Error::new(

@@ -63,6 +63,10 @@ impl Safeguards {
         self.contract.as_ref().map_or(&[], |contract| &contract.moves)
     }
 
+    pub(crate) fn steps(&self) -> &[crate::TableStep] {
+        self.contract.as_ref().map_or(&[], |contract| &contract.steps)
+    }
+
     /// Returns whether any safeguard can revert the change automatically.
     #[must_use]
     pub fn may_revert(&self) -> bool {
@@ -107,6 +111,7 @@ impl Codec for Safeguards {
             (18, replace.then(Vec::new)),
             (19, unless_default(&parts.row_schemas)),
             (20, skip_scan.then(Vec::new)),
+            (21, unless_default(&parts.steps)),
         ];
         put_varint(fields.iter().filter(|(_, bytes)| bytes.is_some()).count() as u64, out);
         for (tag, bytes) in fields {
@@ -144,6 +149,7 @@ impl Codec for Safeguards {
                 18 => safeguards.replace = true,
                 19 => safeguards.contract.get_or_insert_default().row_schemas = Codec::decode(reader)?,
                 20 => safeguards.skip_scan = true,
+                21 => safeguards.contract.get_or_insert_default().steps = Codec::decode(reader)?,
                 number => return Err(reader.unknown("Safeguards", number)),
             }
         }
@@ -308,6 +314,7 @@ mod tests {
                     verify_data: revert_on_trap,
                     contract: revert_on_trap.then(|| {
                         Box::new(Contract {
+steps: vec![crate::TableStep::default()],
                             transform: Some(Version(3)),
                             upcasts: vec![Upcast {
                                 command: "transfer".into(),

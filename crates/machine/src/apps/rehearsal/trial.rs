@@ -197,13 +197,20 @@ fn convert_to_previous<'a>(
         }
     };
     // A replacement is compared with a version that already uses the target tables.
-    let moving = tables.moving().filter(|moving| !moving.switched);
+    let moving = Some(&before.manifest.application).filter(|name| {
+        catalog
+            .applications
+            .get(*name)
+            .is_some_and(|it| it.reversible.is_none())
+    });
     for (id, key, row) in effects.writes.all() {
         // Writes to the target of a move were propagated back, and are compared in the source table.
-        let has_moved = moving.is_some_and(|moving| moving.is_target(id));
-        let before_moving = || moving.and_then(|moving| moving.name_before(id));
-        let Some((name, old)) = tables
-            .name(id)
+        let has_moved = moving.is_some_and(|name| catalog.is_filled_table(name, id));
+        let before_moving = || moving.and_then(|name| catalog.replaced_table(name, id));
+        let renamed = moving.and_then(|name| catalog.renames_of(name).iter().find(|it| it.table == id));
+        let Some((name, old)) = renamed
+            .map(|it| it.spec.from.as_str())
+            .or_else(|| tables.name(id))
             .filter(|_| !has_moved)
             .or_else(before_moving)
             .and_then(|name| Some((name, before.manifest.table(name)?)))

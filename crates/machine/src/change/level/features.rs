@@ -162,6 +162,10 @@ features! {
     Replacements 4 "a faulty version must be finalized or reverted before its fix can be deployed";
     /// A version can declare conversions between neighboring shapes, which the host chains.
     ChainedConversions 4 "a version must convert every earlier shape directly";
+    /// The audit record of a change to the documents application names the collections.
+    AuditedCollections 4 "the audit log does not say which collection was created, changed or dropped";
+    /// A version can declare steps, which convert groups of rows.
+    Steps 4 "a change that involves several rows cannot be declared";
     /// Upgrades compare the schemas of rows and payloads, and writes preserve the fields that a schema does not declare.
     RowSchemas 4 "an upgrade is accepted although a revert would leave rows that the old version cannot read";
     /// An upgrade checks every stored row before its switch.

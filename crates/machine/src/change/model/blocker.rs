@@ -85,6 +85,8 @@ pub enum BlockerKind {
         /// The move's progress.
         pending: PendingMove,
     },
+    /// A step has not finished, has groups that it cannot convert, or removes rows.
+    Step { pending: crate::PendingStep },
     /// A table is still being checked, or has rows that the new version cannot read.
     Check {
         /// The check's progress.
@@ -147,6 +149,10 @@ impl BlockerKind {
             && !may_read(&pending.table)
         {
             pending.samples.clear();
+        } else if let BlockerKind::Step { pending } = self
+            && !pending.tables.iter().all(|table| may_read(table))
+        {
+            pending.status.samples.clear();
         }
     }
 
@@ -167,7 +173,8 @@ impl BlockerKind {
             BlockerKind::Index { pending } if pending.has_violations() => "unfit_rows",
             BlockerKind::Index { .. } => "filled_index",
             BlockerKind::Moved { pending } if pending.has_violations() => "unfit_rows",
-            BlockerKind::Moved { .. } => "moved_rows",
+            BlockerKind::Step { pending } if pending.has_violations() => "unfit_rows",
+            BlockerKind::Moved { .. } | BlockerKind::Step { .. } => "moved_rows",
             BlockerKind::Check { pending } if pending.failed > 0 => "unfit_rows",
             BlockerKind::Check { .. } => "checked_rows",
             BlockerKind::Arrival { pending } if pending.stuck.is_some() => "unfit_rows",
@@ -314,6 +321,7 @@ impl fmt::Display for BlockerKind {
             ),
             BlockerKind::Index { pending } => pending.fmt(formatter),
             BlockerKind::Moved { pending } => pending.fmt(formatter),
+            BlockerKind::Step { pending } => pending.fmt(formatter),
             BlockerKind::Check { pending } => pending.fmt(formatter),
             BlockerKind::Arrival { pending } => pending.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),

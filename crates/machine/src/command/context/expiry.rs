@@ -69,6 +69,9 @@ impl CommandContext<'_> {
         if self.is_expired(table, key)? {
             return Ok(());
         }
+        if !self.tables.catalog.remainders.is_empty() {
+            self.record_for_steps(table, key, false)?;
+        }
         self.put_expiry(table, key, at)?;
         self.record_write(table, key);
         Ok(())
@@ -103,6 +106,15 @@ impl CommandContext<'_> {
     pub(super) fn has_expiring(&self, table: TableId) -> bool {
         let now = self.indexing.as_ref();
         self.tables.catalog.expiring.contains(&table) || now.is_some_and(|now| now.expiring.contains(&table))
+    }
+
+    /// Like [`CommandContext::expires_at`], but needs no read for a table without expiring rows.
+    pub(super) fn expiry_of(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
+        if self.has_expiring(table) {
+            self.expires_at(table, key)
+        } else {
+            Ok(None)
+        }
     }
 
     pub(super) fn expires_at(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {

@@ -9,6 +9,7 @@ mod indexes;
 mod moves;
 mod remainders;
 mod replicated;
+mod steps;
 pub(crate) mod timer_version;
 mod timers;
 
@@ -397,7 +398,7 @@ impl<'a> CommandContext<'a> {
         };
         let same_table = self.tables.ids.get(at.table) == Some(&at.id);
         // Moved rows are converted back by their move instead.
-        let has_moved = self.tables.moving().is_some_and(|moving| moving.is_target(at.id));
+        let has_moved = self.tables.catalog.is_filled_table(self.application(), at.id);
         if before.shape == shape || !same_table || has_moved {
             return Ok(None);
         }

@@ -15,7 +15,7 @@ use crate::{Action, Caller, Catalog, Digest, Feature, Grant, Request, Right};
 /// The table that stores the files of all collections.
 const CHUNKS_TABLE: &str = "pieces";
 /// Tables that hold data of all collections. No per-collection grant covers them.
-const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
+pub(super) const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
 /// The number of hexadecimal digits in the unguessable part of an upload's name.
 const UPLOAD_DIGITS: usize = 32;
 

@@ -112,6 +112,9 @@ const PARTS: &[Part] = &[
     field!(scan_ends),
     field!(background_checks),
     field!(discards),
+    contract_field!(steps),
+    field!(steps),
+    field!(renames),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

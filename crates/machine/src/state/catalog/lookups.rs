@@ -3,9 +3,10 @@
 use super::{ApplicationVersion, Catalog};
 use crate::security::model::access::DOCUMENTS_ABOUT;
 use crate::tables::model::remainders::Store;
+use crate::tables::model::steps::spec::Layout;
 use crate::{
-    Action, Caller, Contract, DOCUMENTS, Feature, Right, RowChecks, RunningMoves, Shape, Stage, StoredIndex, TRANSFORM,
-    TableId, Version,
+    Action, Caller, Contract, DOCUMENTS, Feature, Right, RowChecks, RunningMoves, RunningSteps, Shape, Stage,
+    StoredIndex, TRANSFORM, TableId, TableStep, Version,
 };
 
 impl Catalog {
@@ -129,7 +130,8 @@ impl Catalog {
 
     /// Returns the version whose queries move rows between tables, in either direction.
     pub(crate) fn moved_by(&self, name: &str) -> Option<&ApplicationVersion> {
-        let to = self.moving(name)?.to;
+        let of_steps = || Some(self.stepping(name)?.steps.first()?.bound.version);
+        let to = self.moving(name).map(|it| it.to).or_else(of_steps)?;
         self.applications.get(name)?.versions.get(&to)
     }
 
@@ -181,12 +183,62 @@ impl Catalog {
         self.moves.get_mut(application)?.running.as_mut()
     }
 
+    /// Returns the steps of an application's running change, before its switch or while it can be reverted.
+    #[must_use]
+    pub fn stepping(&self, application: &str) -> Option<&RunningSteps> {
+        self.steps.get(application)?.running.as_ref()
+    }
+
+    pub(crate) fn stepping_mut(&mut self, application: &str) -> Option<&mut RunningSteps> {
+        self.steps.get_mut(application)?.running.as_mut()
+    }
+
+    pub(crate) fn renames_of(&self, application: &str) -> &[crate::Rename] {
+        self.renames.get(application).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn declared_steps(&self, application: &str, version: Version) -> &[TableStep] {
+        self.contract(application, version).map_or(&[], |it| &it.steps)
+    }
+
+    /// Returns the new table of that name, if a move or a step of the upcoming version provides it.
+    pub(crate) fn moved_to(&self, application: &str, table: &str) -> Option<TableId> {
+        let moved = self
+            .moving(application)
+            .filter(|it| !it.switched)
+            .and_then(|it| it.target(table));
+        let moved = moved.or_else(|| {
+            Some(
+                self.renames_of(application)
+                    .iter()
+                    .find(|it| it.spec.to == table)?
+                    .table,
+            )
+        });
+        moved.or_else(|| self.stepping(application).filter(|it| !it.switched)?.target(table))
+    }
+
+    /// Returns whether a running move or step fills the table.
+    pub(crate) fn is_filled_table(&self, application: &str, table: TableId) -> bool {
+        self.moving(application).is_some_and(|it| it.is_target(table))
+            || self
+                .stepping(application)
+                .is_some_and(|it| it.name_in(Layout::New, table).is_some())
+    }
+
+    /// Returns the previous version's name for a table that a running move or step replaces.
+    #[must_use]
+    pub fn replaced_table(&self, application: &str, table: TableId) -> Option<&str> {
+        let moved = self.moving(application).and_then(|it| it.name_before(table));
+        moved.or_else(|| self.stepping(application)?.name_in(Layout::Old, table))
+    }
+
     /// Resolves a table name for the active version, the version that a revert would restore, or the upcoming version.
     pub(crate) fn table_of(&self, application: &str, version: Version, table: &str) -> Option<TableId> {
         let running = self.running_change(application);
         let other = running.and_then(|(_, change, upgrade)| match change.stage {
             Stage::Switched if upgrade.from == Some(version) => upgrade.tables_before.get(table).copied(),
-            Stage::Preparing | Stage::Ready if upgrade.to == version => self.moving(application)?.target(table),
+            Stage::Preparing | Stage::Ready if upgrade.to == version => self.moved_to(application, table),
             _ => None,
         });
         let now = || self.applications.get(application)?.tables.get(table).copied();

@@ -97,6 +97,10 @@ pub struct Catalog {
     pub remainders: Section<BTreeMap<String, Vec<Store>>>,
     /// The moves of finalized and reverted versions, by application.
     pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
+    /// The tables that running changes rename, by application.
+    pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
+    /// The applied and the running steps, by application.
+    pub steps: Section<BTreeMap<String, crate::Steps>>,
     /// The row checks of upcoming changes, by application. Such an application also has an entry in `indexes`.
     pub row_checks: Section<BTreeMap<String, crate::RowChecks>>,
     /// The checks for rows that active versions cannot read, by application. They also require an entry in `indexes`.

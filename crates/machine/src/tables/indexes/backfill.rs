@@ -180,6 +180,15 @@ impl Machine {
         if !indexing.expiring.is_subset(&self.catalog.expiring) {
             self.catalog_mut().expiring.extend(indexing.expiring);
         }
+        for (number, status) in indexing.steps.into_iter().flat_map(|it| it.statuses) {
+            if let Some(step) = self
+                .catalog_mut()
+                .stepping_mut(name)
+                .and_then(|it| it.steps.get_mut(number))
+            {
+                step.status = status;
+            }
+        }
         for (number, delta) in indexing.moves {
             let moving = self.catalog_mut().moving_mut(name);
             if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {

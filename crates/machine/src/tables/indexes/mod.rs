@@ -41,6 +41,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     // Rows that are moved into new tables are indexed as they are written, so those tables need no backfill.
     let empty = empty.min(catalog.table_next);
     moves::settle(catalog, name, time);
+    super::steps::settle(catalog, name, time);
     checks::settle(catalog, name, empty);
     let known = catalog.indexes.get(name);
     let mut settled = known.cloned().unwrap_or_default();

@@ -8,4 +8,5 @@ pub(crate) mod moves;
 pub(crate) mod remainders;
 pub(crate) mod row_schema;
 pub(crate) mod schema;
+pub(crate) mod steps;
 pub(crate) mod timers;

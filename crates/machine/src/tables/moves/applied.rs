@@ -62,12 +62,13 @@ fn record(
     }
 }
 
-/// Records the moves of a version that is being installed or finalized, before its running moves end.
+/// Records the moves and steps of a version that is being installed or finalized, before its running moves end.
 pub(crate) fn record_final(catalog: &mut Catalog, name: &str, version: Version) {
     let declared = declared_by(catalog, name, version).to_vec();
     let running = catalog.moving(name).map(|it| it.moves.clone()).unwrap_or_default();
     let has_run = |one: &TableMove| running.iter().any(|it| it.spec.has_tables_of(one));
     record(catalog, name, &declared, false, has_run);
+    crate::tables::steps::record_final(catalog, name, version);
 }
 
 /// Records that the running moves are being reverted.

@@ -6,14 +6,19 @@ use crate::state::machine::{Machine, World};
 use crate::tables::batch::{Prefetched, RowBatch, next_rows};
 use crate::tables::model::remainders::rows::RECORD;
 use crate::tables::remainders::{Contents, stores};
+use crate::tables::steps;
 use crate::{
     BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingMove, RunningMoves, StateError,
     StateRead, Stop, StoredMove, refused,
 };
 
-/// Returns the next backfill batch for an application's moves, of at most `rows` rows, if one is due.
+/// Returns the next backfill batch for an application's moves or steps, of at most `rows` rows, if one is due.
 #[must_use]
 pub fn next_move(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> {
+    next_of_moves(catalog, name, rows).or_else(|| steps::next_batch(catalog, name, rows))
+}
+
+fn next_of_moves(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> {
     let moving = catalog.moving(name).filter(|moving| !moving.paused)?;
     let (number, one) = moving.moves.iter().enumerate().find(|(_, one)| one.done.is_none())?;
     Some(FillTable {
@@ -24,15 +29,18 @@ pub fn next_move(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> 
     })
 }
 
-/// Returns the blockers of a change's switch that are caused by its moves.
+/// Returns the blockers of a change's switch that are caused by its moves and steps.
 pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
     let application = catalog.upgrade(change).map(|upgrade| &upgrade.application);
     let moving = application.and_then(|name| catalog.moving(name));
     let Some(moving) = moving.filter(|moving| moving.change == change) else {
-        return Vec::new();
+        return steps::blockers(catalog, change);
     };
     let moves = moving.moves.iter();
-    moves.filter_map(|one| blocker(moving, one)).collect()
+    moves
+        .filter_map(|one| blocker(moving, one))
+        .chain(steps::blockers(catalog, change))
+        .collect()
 }
 
 fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
@@ -82,6 +90,7 @@ fn visit<'a>(
     if keys.len() == 0 {
         (groups.rows.iter()).try_for_each(|(key, _)| context.restore_orphan(directed, key))?;
     }
+    context.propagate_steps()?;
     Ok(rows.rows.len() - keys.len())
 }
 
@@ -96,6 +105,12 @@ impl Machine {
         let name = &fill.application;
         let catalog = self.catalog.clone();
         let due = next_move(&catalog, name, fill.rows).filter(|due| due == fill);
+        let stepping = catalog
+            .stepping(name)
+            .filter(|_| due.is_some() && fill.number >= crate::limits::MOVES_MAX as u64);
+        if let Some((tables, running)) = Tables::of(&catalog, name).zip(stepping) {
+            return self.fill_steps(index, fill, (&tables, running), world);
+        }
         let moving = due.and_then(|_| catalog.moving(name));
         let number = usize::try_from(fill.number).unwrap_or(usize::MAX);
         let one = moving.and_then(|moving| Some((moving, moving.moves.get(number)?)));

@@ -8,6 +8,7 @@
 pub(crate) mod applied;
 mod backfill;
 pub(crate) mod partial;
+pub(crate) mod renames;
 mod spec;
 mod untracked;
 mod warnings;
@@ -29,11 +30,17 @@ pub(crate) use spec::{check_due, performed};
 pub(crate) use warnings::warnings;
 
 impl Catalog {
-    /// Returns the target table of that name, if the upcoming version moves rows into it.
-    pub(crate) fn moved_to(&self, application: &str, table: &str) -> Option<TableId> {
-        self.moving(application)
-            .filter(|moving| !moving.switched)?
-            .target(table)
+    /// Has the rows of tables deleted in the background, and ends their feeds.
+    pub(crate) fn delete_tables(&mut self, name: &str, tables: BTreeSet<TableId>) {
+        if let Some(retained) = self.retained_tables.get_mut(name) {
+            retained.retain(|_, id| !tables.contains(id));
+        }
+        self.retained_tables.retain(|_, retained| !retained.is_empty());
+        if let Some(feeds) = self.feeds.get_mut(name) {
+            feeds.retain(|id, _| !tables.contains(id));
+        }
+        self.feeds.retain(|_, feeds| !feeds.is_empty());
+        self.indexes.entry(name.to_owned()).or_default().dropped.extend(tables);
     }
 
     /// Returns whether the name `table` referred to a different table in `version` than it does now.
@@ -50,6 +57,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     let running = catalog.running_change(name);
     let running = running.map(|(id, change, upgrade)| (id, change.stage, upgrade.from, upgrade.to));
     let known = catalog.moving(name).map(|moving| moving.change);
+    let known = known.or_else(|| Some(catalog.renames_of(name).first()?.change));
     let continues = |id: ChangeId, stage: Stage| known == Some(id) && matches!(stage, Stage::Ready | Stage::Switched);
     match running {
         Some((id, stage, ..)) if continues(id, stage) => set_direction(catalog, name, stage == Stage::Switched),
@@ -58,6 +66,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     }
     if let Some((id, Stage::Ready, Some(from), to)) = running
         && catalog.moving(name).is_none()
+        && catalog.renames_of(name).is_empty()
     {
         begin(catalog, name, time, id, from, to);
     }
@@ -147,8 +156,16 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
         let version = application.versions.get(&version)?;
         Some(version.manifest.table(table)?.shape)
     };
-    let mut moves = Vec::new();
+    let (mut moves, mut renamed) = (Vec::new(), Vec::new());
     for spec in &due {
+        if let Some(table) = renames::renamed_table(catalog, spec, &due, after, contract) {
+            renamed.push(crate::Rename {
+                change,
+                spec: (*spec).clone(),
+                table,
+            });
+            continue;
+        }
         let ends = application.tables.get(&spec.from).copied();
         let shapes = shape_in(from, &spec.from).zip(shape_in(to, &spec.to));
         let Some((id, (from_shape, to_shape))) = ends.zip(shapes) else {
@@ -175,11 +192,17 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from
             samples: Vec::new(),
         });
     }
-    if moves.is_empty() {
-        return;
+    if !renamed.is_empty() {
+        catalog.renames.insert(name.to_owned(), renamed);
     }
-    let links = new_table();
-    catalog.table_next = next;
+    if !moves.is_empty() {
+        let links = new_table();
+        catalog.table_next = next;
+        start(catalog, name, (change, to), moves, links);
+    }
+}
+
+fn start(catalog: &mut Catalog, name: &str, (change, to): (ChangeId, Version), moves: Vec<StoredMove>, links: TableId) {
     let moving = RunningMoves {
         change,
         to,
@@ -212,6 +235,7 @@ fn set_direction(catalog: &mut Catalog, name: &str, switched: bool) {
 }
 
 fn end(catalog: &mut Catalog, name: &str) {
+    renames::end(catalog, name);
     let moves = catalog.moves.get_mut(name);
     let Some((moves, moving)) = moves.and_then(|moves| moves.running.take().map(|moving| (moves, moving))) else {
         return;
@@ -226,14 +250,6 @@ fn end(catalog: &mut Catalog, name: &str) {
     }
     let left = moving.moves.iter().map(|one| if is_final { one.from } else { one.to });
     let left: BTreeSet<TableId> = left.chain([moving.links]).collect();
-    if let Some(retained) = catalog.retained_tables.get_mut(name) {
-        retained.retain(|_, id| !left.contains(id));
-    }
-    catalog.retained_tables.retain(|_, retained| !retained.is_empty());
-    if let Some(feeds) = catalog.feeds.get_mut(name) {
-        feeds.retain(|id, _| !left.contains(id));
-    }
-    catalog.feeds.retain(|_, feeds| !feeds.is_empty());
-    catalog.indexes.entry(name.to_owned()).or_default().dropped.extend(left);
+    catalog.delete_tables(name, left);
     stores::close_moves(catalog, name, &moving, is_final);
 }

@@ -85,7 +85,7 @@ fn mark(catalog: &mut Catalog, name: &str, table: Side<'_>, version: Version, de
         Contents::Fields {
             rows_of, shape, schema, ..
         } => (*rows_of, *shape) == (table.id, table.shape) && covers(declared, schema) && !store.is_foreign,
-        Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
+        Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Step { .. } => false,
     });
     let contents = Contents::Fields {
         rows_of: table.id,
@@ -221,7 +221,9 @@ pub(super) fn close(catalog: &mut Catalog, upgrade: &Upgrade) {
             Contents::Fields { shape, schema, .. } => {
                 is_of_table(store) && (*shape != table.spec.shape || is_covered(schema))
             }
-            Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } => false,
+            Contents::Shape { .. } | Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Step { .. } => {
+                false
+            }
         });
         for store in stores::stores_mut(catalog, name).filter(|store| is_of_table(store)) {
             if let Contents::Fields { superseded, .. } = &mut store.contents

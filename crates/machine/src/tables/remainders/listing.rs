@@ -8,6 +8,8 @@ use crate::state::system::decode;
 use crate::tables::batch::{RowBatch, next_rows};
 use crate::tables::model::remainders::patch::Item;
 use crate::tables::model::remainders::rows::{Displaced, Group, RECORD, Remainder};
+use crate::tables::model::steps::remainder::StepRemainder;
+use crate::tables::model::steps::spec::Layout;
 use crate::{Catalog, Misuse, StateError, StateRead, limits};
 
 /// The length to which cursors are truncated, because stores limit key lengths. It exceeds the key of every record.
@@ -40,7 +42,7 @@ pub(crate) fn serve(
         Request::RetainedTables => {
             let mut page = Page::default();
             for (table, id) in catalog.retained_tables(name) {
-                let is_moved = catalog.moving(name).is_some_and(|it| it.is_source(id, false));
+                let is_moved = catalog.replaced_table(name, id).is_some();
                 if !is_moved && !next_rows(state, id, &[], 1)?.rows.is_empty() {
                     page.retained_tables
                         .push((table.to_owned(), catalog.reverted_owner(name, table)));
@@ -87,6 +89,19 @@ fn values_of(store: &Store, key: &Bytes, record: &[u8]) -> Result<Vec<Value>, St
             (group.key, group.items, group.is_rewritten)
         }
         Contents::Fields { .. } => return Ok(Vec::new()),
+        Contents::Step { .. } => {
+            let remainder: StepRemainder = decode(key, record)?;
+            let is_rewritten = remainder.is_rewritten;
+            let value = |((table, key), Item { pointer, value })| Value {
+                table,
+                key,
+                pointer,
+                value,
+                version,
+                is_rewritten,
+            };
+            return Ok(remainder.items().into_iter().map(value).collect());
+        }
         Contents::Displaced { .. } => {
             let displaced: Displaced = decode(key, record)?;
             (table, version) = (displaced.table, displaced.version);
@@ -121,16 +136,18 @@ fn dropped(
     };
     let reshaped = stores::reshaped(catalog, upgrade).into_iter().find(|it| it.id == id);
     let narrowed = catalog.narrowed_schemas(upgrade, table);
-    if reshaped.is_none()
-        && narrowed.is_none()
-        && catalog.moving(name).is_none_or(|moving| !moving.is_source(id, false))
-    {
+    if reshaped.is_none() && narrowed.is_none() && catalog.replaced_table(name, id).is_none() {
         return Ok(Page::default());
     }
     let batch = next_rows(state, id, after, limit as u64)?;
     let mut page = page_of(&batch);
+    let has_step = catalog
+        .stepping(name)
+        .is_some_and(|it| it.name_in(Layout::Old, id).is_some());
+    let mut converted = Default::default();
     for (key, row) in batch.rows {
         let items = match (&reshaped, &narrowed) {
+            _ if has_step => context.values_only_in_old_layout(id, &key, &mut converted),
             (Some(reshaped), _) => context.dropped_values(RowId::new(table, id, &key), &row, reshaped.from),
             (None, Some((old, new))) => context.dropped_fields(RowId::new(table, id, &key), &row, old, new),
             (None, None) => context.values_only_in_source(id, &key),

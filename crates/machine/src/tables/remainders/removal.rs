@@ -46,6 +46,14 @@ impl Machine {
                 needed.push(store);
             }
         }
+        // The steps of one version generate keys for each other.
+        let has_sibling = |store: &Store| {
+            needed
+                .iter()
+                .any(|it| it.step().and(store.step()).is_some() && it.version == store.version)
+        };
+        let siblings: Vec<_> = empty.extract_if(.., |store| has_sibling(store)).collect();
+        needed.extend(siblings);
         let displacing = stores::displacing_tables(needed.into_iter());
         empty.retain(|store| !store.is_displaced() || store.rows_of().is_none_or(|id| !displacing.contains_key(&id)));
         if !empty.is_empty() || !discarded.is_empty() {
@@ -161,7 +169,11 @@ impl Machine {
         };
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        if let Err(Misuse::Stop(stop)) = context.expire_group(store, key) {
+        let expired = match store.step() {
+            Some(_) => context.expire_step_remainder(table, key),
+            None => context.expire_group(store, key),
+        };
+        if let Err(Misuse::Stop(stop)) = expired {
             return Err(stop);
         }
         let (indexing, effects) = (context.take_indexing(), context.into_effects());

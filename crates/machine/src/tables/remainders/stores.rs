@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Contents, Purpose, Store, fields};
+use crate::tables::model::steps::spec::Layout;
 use crate::{Catalog, Feature, RunningMoves, Shape, TableId, Upgrade, Version};
 
-pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) -> Store {
+pub(crate) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Version, contents: Contents) -> Store {
     let store = Store {
         id: catalog.table_next,
         table: table.to_owned(),
@@ -28,7 +29,7 @@ pub(super) fn add(catalog: &mut Catalog, name: &str, table: &str, version: Versi
     store
 }
 
-pub(super) fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
+pub(crate) fn stores_mut<'c>(catalog: &'c mut Catalog, name: &str) -> impl Iterator<Item = &'c mut Store> {
     catalog.remainders.get_mut(name).into_iter().flatten()
 }
 
@@ -63,11 +64,17 @@ pub(super) fn displacing_tables<'s>(stores: impl Iterator<Item = &'s Store>) -> 
         tables.extend(store.moves().map(|_| (store.id, store.table.clone())));
         let moves = store.moves().into_iter().flat_map(|moving| &moving.moves);
         tables.extend(moves.map(|one| (one.from, one.spec.from.clone())));
+        if let Contents::Step { step, is_running } = &store.contents {
+            let converted = step
+                .converted(Layout::Old)
+                .chain(step.converted(Layout::New).filter(|_| *is_running));
+            tables.extend(converted.map(|(name, id)| (id, name.clone())));
+        }
     }
     tables
 }
 
-pub(super) fn add_displaced_stores(catalog: &mut Catalog, name: &str) {
+pub(crate) fn add_displaced_stores(catalog: &mut Catalog, name: &str) {
     for (rows_of, table) in displacing_tables(catalog.stores(name).iter()) {
         let contents = Contents::Displaced { rows_of };
         if catalog.stores(name).iter().all(|store| store.contents != contents) {
@@ -277,14 +284,19 @@ impl Catalog {
                 })
             }
             Contents::Moved { target: Some(_), .. } if moving?.switched => Some(Purpose::Active),
-            Contents::Moved { .. } => Some(Purpose::Reverted),
+            Contents::Step { is_running: true, .. } if self.stepping(name)?.switched => Some(Purpose::Active),
+            Contents::Moved { .. } | Contents::Step { .. } => Some(Purpose::Reverted),
             Contents::Displaced { rows_of } => {
                 let is_running = |store: &Store| store.id == rows_of && store.target().is_some();
                 let is_copy = moving.is_some_and(|moving| {
                     moving.is_source(rows_of, !moving.switched)
                         || (moving.switched && self.stores(name).iter().any(is_running))
                 });
-                (!is_copy).then_some(Purpose::Displaced)
+                let is_inactive = |it: &crate::RunningSteps| {
+                    it.name_in(if it.switched { Layout::Old } else { Layout::New }, rows_of)
+                        .is_some()
+                };
+                (!is_copy && !self.stepping(name).is_some_and(is_inactive)).then_some(Purpose::Displaced)
             }
         }
     }

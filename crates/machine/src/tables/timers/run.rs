@@ -11,6 +11,7 @@ use crate::command::run::{WriteOrigin, command_outcome};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, World};
 use crate::tables::model::json::quoted;
+use crate::tables::model::steps::spec::Layout;
 use crate::tables::model::timers::{Due, TIMER_TABLE, Timer, due_key, failed_timers_of, key_of, load_timer, row_of};
 use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, Stop, TableId, TimeMs, Trap, limits};
 
@@ -56,7 +57,10 @@ impl Machine {
                 .stores(application)
                 .iter()
                 .any(|it| it.target() == Some(table));
-            if is_target && self.catalog.moving(application).is_some_and(|moving| !moving.switched) {
+            let upcoming = self.catalog.stepping(application).filter(|it| !it.switched);
+            if is_target && self.catalog.moving(application).is_some_and(|moving| !moving.switched)
+                || upcoming.is_some_and(|it| it.name_in(Layout::New, table).is_some())
+            {
                 // A restored row can expire without its source row. It is deleted after the switch.
                 return self.postpone(timer, &document, world);
             }

@@ -10,7 +10,7 @@ macro_rules! sources {
 }
 
 /// All SDK files except `Cargo.toml`.
-const SOURCES: [(&str, &str); 29] = sources![
+const SOURCES: [(&str, &str); 30] = sources![
     "src/application.rs",
     "src/base64.rs",
     "src/blob.rs",
@@ -25,6 +25,7 @@ const SOURCES: [(&str, &str); 29] = sources![
     "src/guest/messages.rs",
     "src/guest/mod.rs",
     "src/guest/reader.rs",
+    "src/group.rs",
     "src/host.rs",
     "src/index.rs",
     "src/input.rs",

@@ -18,6 +18,7 @@ fn minimal_manifest() -> Value {
         "tables": [{"name": "a", "indexes": [{"name": "a", "fields": ["a"]}]}],
         "streams": [{"name": "a.a", "downcasts": [cast]}],
         "moves": [{"from": "a", "to": "b"}],
+        "steps": [{"name": "a", "from": {}, "to": {}}],
         "expected_differences": [{"at": "rows:a"}],
     })
 }

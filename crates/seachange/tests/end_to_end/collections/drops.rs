@@ -154,3 +154,17 @@ async fn check_recreation(cluster: &LocalCluster, environment: &Environment) {
     node.ok("PUT", "/books", r#"{"schema":{"required":["n"]}}"#).await;
     assert_eq!(node.ok("GET", "/books/documents/a", "").await["n"], 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_log_names_the_collection() {
+    let (cluster, environment) = with_books().await;
+    Node::first(&cluster, &environment).ok("PUT", "/books", "{}").await;
+    let line = crate::binary::CommandLine::of(&cluster);
+    line.ok(&["collection", "drop", "books", "--permanent", "--yes"]);
+    let actions = [
+        "create collection books",
+        "change collection books",
+        "permanently drop collection books",
+    ];
+    crate::binary::assert_mentions(&line.ok(&["audit", "--json"]), &actions);
+}

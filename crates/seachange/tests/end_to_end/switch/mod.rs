@@ -2,6 +2,7 @@
 
 mod collections;
 mod conclusion;
+mod contracts;
 mod peers;
 mod revocation;
 pub mod verification;

@@ -7,6 +7,7 @@ mod checks;
 mod fields;
 mod held;
 mod hotfix;
+pub(super) mod steps;
 mod unchecked;
 
 use client::Client;

@@ -2,6 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::StepDeclaration;
+
 /// The response to `GET /v1/apps/{app}/internal-commands`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -22,4 +24,14 @@ pub struct InternalCommands {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, BTreeMap<String, String>>))]
     pub row_schemas: BTreeMap<u32, BTreeMap<String, String>>,
+    /// The declared steps, by application version. Versions without steps are omitted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "openapi", schema(value_type = BTreeMap<String, Vec<StepDeclaration>>))]
+    pub steps: BTreeMap<u32, Vec<StepDeclaration>>,
+    /// The steps that are part of the active layout, each with the first version that declared it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub applied_steps: BTreeMap<String, u32>,
+    /// Whether a change with steps is open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_open_steps: bool,
 }

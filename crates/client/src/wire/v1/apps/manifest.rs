@@ -49,6 +49,10 @@ pub struct AppManifest {
     /// Moves of rows or fields from the previous version's tables to this version's tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveDeclaration>,
+    /// Conversions of groups of rows from earlier layouts. Requires level 4. Responses omit this field; see
+    /// `GET /v1/apps/{app}/internal-commands`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<StepDeclaration>,
     /// Named JSON values that the application can read through `context.config`.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[serde(deserialize_with = "json::field::object")]
@@ -76,6 +80,7 @@ impl AppManifest {
             streams: Vec::new(),
             expected_differences: Vec::new(),
             moves: Vec::new(),
+            steps: Vec::new(),
             config: serde_json::Map::new(),
             endpoints: BTreeSet::new(),
         }
@@ -158,6 +163,30 @@ impl MoveDeclaration {
             ..MoveDeclaration::default()
         }
     }
+}
+
+/// A named conversion of groups of rows, from tables of the previous version to tables of this one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct StepDeclaration {
+    /// The step's identity. It runs only if the application has not applied a step of this name.
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[a-z][a-z0-9_-]{0,63}$"))]
+    pub name: String,
+    /// The tables of the previous version, each with its grouping: `key`, `prefix:SEPARATOR` or `field:NAME`.
+    pub from: BTreeMap<String, String>,
+    /// The tables of this version, each with its grouping or with `shared`.
+    pub to: BTreeMap<String, String>,
+    /// The tables that the functions look up, each with the fields that they need, or with `*` for all fields.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reads: BTreeMap<String, Vec<String>>,
+    /// A jq program that outputs a group's new rows. Without programs, the module has both functions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub up: Option<String>,
+    /// A jq program that outputs a group's old rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down: Option<String>,
 }
 
 /// A command that a version accepts.

@@ -22,7 +22,7 @@ pub use dry_run::{Forecast, PlanCheck, PlanPreview, PlanStep, Verdict};
 pub use internal_commands::InternalCommands;
 pub use manifest::{
     AppManifest, CommandDeclaration, DifferenceSpec, DowncastSpec, IndexSpec, ManifestError, MoveDeclaration, Named,
-    SchemaSpec, StreamSpec, TableDeclaration, TableList, UpcastSpec,
+    SchemaSpec, StepDeclaration, StreamSpec, TableDeclaration, TableList, UpcastSpec,
 };
 pub use plan::ChangePlan;
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};

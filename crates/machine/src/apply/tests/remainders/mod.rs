@@ -14,6 +14,7 @@ mod relinking;
 mod rescans;
 mod schemas;
 mod shapes;
+mod steps;
 mod transfer;
 
 use std::rc::Rc;
@@ -67,6 +68,9 @@ impl Applications for Scripted {
                     }
                 }
                 Some(Value::Null)
+            }
+            Call::Query { query, payload } if query.contains('/') => {
+                steps::functions::run(query, &parse(payload), context)
             }
             Call::Query { query, payload } => Some((self.program)(query, parse(payload))),
             Call::Migrate { from, to, document, .. } => {

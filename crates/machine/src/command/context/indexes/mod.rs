@@ -47,6 +47,7 @@ pub(crate) struct Indexing {
     /// Tables in which the command has set an expiry time.
     pub(crate) expiring: BTreeSet<TableId>,
     pub(super) propagation: Propagation,
+    pub(crate) steps: Option<Box<super::steps::StepWork>>,
     /// Pairs of rows that have had the same value in a unique index of the upcoming version, with the index's id.
     pending_duplicates: Vec<(TableId, [Bytes; 2])>,
     /// Whether the last record of a store of remainders was deleted.

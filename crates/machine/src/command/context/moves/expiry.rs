@@ -7,17 +7,9 @@ use super::DirectedMove;
 use crate::command::context::CommandContext;
 use crate::tables::model::moves::{EXPIRY_CONFLICT, links};
 use crate::tables::model::remainders::rows::Source;
-use crate::{Misuse, RowViolation, TableId, TimeMs};
+use crate::{Misuse, RowViolation, TimeMs};
 
 impl<'a> CommandContext<'a> {
-    pub(super) fn expiry_of(&self, table: TableId, key: &[u8]) -> Result<Option<TimeMs>, Misuse> {
-        if self.has_expiring(table) {
-            self.expires_at(table, key)
-        } else {
-            Ok(None)
-        }
-    }
-
     /// Returns the expiry times of the existing rows that determine the expiry of the row derived from `sources`.
     fn part_expiries(&self, directed: DirectedMove<'a>, sources: &[Source]) -> Result<Vec<Option<TimeMs>>, Misuse> {
         let mut times = Vec::new();

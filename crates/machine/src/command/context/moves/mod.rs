@@ -156,11 +156,18 @@ impl<'a> Tables<'a> {
 }
 
 impl<'a> CommandContext<'a> {
+    /// Propagates the command's writes through all moves and steps.
+    #[inline]
+    pub(super) fn propagate(&mut self) -> Result<(), Misuse> {
+        self.propagate_moves()?;
+        self.propagate_steps()
+    }
+
     /// Propagates the command's writes through all moves.
     ///
     /// The resulting writes do not count towards the command's size limit. A failure to propagate forward is only
     /// recorded. A failure to propagate back fails the command, because every write must be revertible.
-    pub(super) fn propagate(&mut self) -> Result<(), Misuse> {
+    fn propagate_moves(&mut self) -> Result<(), Misuse> {
         let Some((moving, indexing)) = self.tables.moving().zip(self.indexing.as_mut()) else {
             return Ok(());
         };

@@ -97,6 +97,9 @@ impl<'a> CommandContext<'a> {
         row: Option<Row>,
         converted: Option<&Row>,
     ) -> Result<(), Misuse> {
+        if self.stores().iter().any(|store| store.step().is_some()) {
+            self.record_for_steps(at.id, at.key, row.is_none())?;
+        }
         let is_affected = |store: &Store| store.rows_of() == Some(at.id);
         if !self.stores().iter().any(is_affected) || (row.is_none() && self.row(at.id, at.key)?.is_none()) {
             self.effects.writes.insert(at.id, at.key, row);

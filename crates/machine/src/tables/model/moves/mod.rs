@@ -42,6 +42,15 @@ record!(RecordedMove {
     is_reverted
 });
 
+/// A running move that only renames a table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rename {
+    pub(crate) change: ChangeId,
+    pub(crate) spec: TableMove,
+    pub(crate) table: TableId,
+}
+record!(Rename { change, spec, table });
+
 /// The moves of one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningMoves {

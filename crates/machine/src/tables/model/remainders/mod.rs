@@ -72,12 +72,19 @@ pub enum Contents {
         /// `superseded` includes the last schema of `shape`.
         is_closed: bool,
     },
+    /// The values of a step's new layout that cannot be derived from its old layout.
+    Step {
+        /// The step as of its latest switch.
+        step: crate::BoundStep,
+        is_running: bool,
+    },
 }
 variants!(Contents {
     1 Shape { rows_of, shape, successor },
     2 Moved { moves, target, restored },
     3 Displaced { rows_of },
     4 Fields { rows_of, shape, schema, superseded, is_closed },
+    5 Step { step, is_running },
 });
 
 impl Store {
@@ -87,29 +94,48 @@ impl Store {
             Contents::Shape { rows_of, .. } | Contents::Displaced { rows_of } | Contents::Fields { rows_of, .. } => {
                 Some(rows_of)
             }
-            Contents::Moved { .. } => None,
+            Contents::Moved { .. } | Contents::Step { .. } => None,
         }
     }
 
     pub(crate) fn shape(&self) -> Option<Shape> {
         match self.contents {
             Contents::Shape { shape, .. } => Some(shape),
-            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
+            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } | Contents::Step { .. } => {
+                None
+            }
         }
     }
 
     pub(crate) fn successor(&self) -> Option<Shape> {
         match self.contents {
             Contents::Shape { successor, .. } => successor,
-            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
+            Contents::Moved { .. } | Contents::Displaced { .. } | Contents::Fields { .. } | Contents::Step { .. } => {
+                None
+            }
         }
     }
 
     pub(crate) fn moves(&self) -> Option<&RunningMoves> {
         match &self.contents {
             Contents::Moved { moves, .. } => Some(moves),
-            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
+            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } | Contents::Step { .. } => {
+                None
+            }
         }
+    }
+
+    pub(crate) fn step(&self) -> Option<&crate::BoundStep> {
+        match &self.contents {
+            Contents::Step { step, .. } => Some(step),
+            _ => None,
+        }
+    }
+
+    /// Returns the step of a store that no change is running.
+    pub(crate) fn reverted_step(&self) -> Option<&crate::BoundStep> {
+        self.step()
+            .filter(|_| matches!(self.contents, Contents::Step { is_running: false, .. }))
     }
 
     /// Returns the table that was split, if this is the store of its main part.
@@ -126,7 +152,9 @@ impl Store {
     pub(crate) fn target(&self) -> Option<TableId> {
         match self.contents {
             Contents::Moved { target, .. } => target,
-            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } => None,
+            Contents::Shape { .. } | Contents::Displaced { .. } | Contents::Fields { .. } | Contents::Step { .. } => {
+                None
+            }
         }
     }
 

@@ -157,7 +157,10 @@ fn adopted(counts: &RemainderCounts, shape_of: ShapeOf<'_>) -> (u64, &'static st
         }
     }
     let count = counts.displaced.saturating_add(counts.reverted);
-    (count, "they belong to a retained table, or to a move that is running")
+    (
+        count,
+        "they belong to a retained table, a step, or a move that is running",
+    )
 }
 
 /// Reports the remainders that stay behind. The source does not hand over to a cluster whose level predates them.

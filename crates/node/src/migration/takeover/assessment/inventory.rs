@@ -22,6 +22,7 @@ pub(in crate::migration::takeover) struct Inventory {
     pub retained_tables: Vec<RetainedTable>,
     /// The application and name of each table that needs no migration because it is empty.
     pub empty_tables: BTreeSet<(String, String)>,
+    pub contracts: super::contracts::Details,
 }
 
 impl Inventory {
@@ -66,6 +67,7 @@ impl Inventory {
             remainders: list.remainders,
             retained_tables: list.retained_tables,
             empty_tables: BTreeSet::new(),
+            contracts: super::contracts::Details::default(),
         })
     }
 

@@ -3,6 +3,7 @@
 //! The dry run, the request that plans a takeover, and the driver's checks before and after the fence all use this list.
 
 mod advice;
+mod contracts;
 mod coverage;
 mod inventory;
 mod layouts;
@@ -104,23 +105,25 @@ impl<'a> Assessment<'a> {
         let mut migrations = self.catalog.migrations_from(self.plan.cluster);
         let is_verified = migrations.any(|(id, ..)| self.catalog.replications.contains_key(&id));
         let inventory = Inventory::fetch(source, is_verified).await?;
-        self.with_empty_tables(inventory, source).await
+        self.with_details(inventory, source).await
     }
 
     /// Reads the inventory of a source that is fenced at `fence`.
     pub async fn fenced_inventory(self, source: &Admin, fence: Index) -> Result<Inventory, Error> {
         let inventory = Inventory::at_fence(source, fence).await?;
-        self.with_empty_tables(inventory, source).await
+        self.with_details(inventory, source).await
     }
 
-    async fn with_empty_tables(self, mut inventory: Inventory, source: &Admin) -> Result<Inventory, Error> {
+    async fn with_details(self, mut inventory: Inventory, source: &Admin) -> Result<Inventory, Error> {
         inventory.empty_tables = coverage::empty_tables(self, &inventory, source).await?;
+        inventory.contracts = contracts::details(self, &inventory, source).await?;
         Ok(inventory)
     }
 
     /// Returns the findings that decide whether the takeover proceeds.
     pub fn findings(self, source: &Inventory) -> Vec<Finding> {
         let mut findings = manifests::findings(self, source);
+        findings.extend(contracts::findings(self, source));
         findings.extend(coverage::findings(self, source));
         findings.extend(rows::incomplete_digests(self, source));
         findings.extend(rows::findings(self));

@@ -1,4 +1,4 @@
-//! A model of the rows that each cluster shows if it serves, according to `docs/guides/migration-transforms.md`.
+//! A model of the rows that each cluster shows if it serves, according to `docs/reference/migration-transforms.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,0 +1,163 @@
+//! Access to the ledger of the running steps.
+
+use bytes::Bytes;
+
+use super::Run;
+use crate::command::context::CommandContext;
+use crate::log::codec::Codec;
+use crate::state::system::decode;
+use crate::tables::model::steps::ledger::{GroupKey, Kind, Link, Problem};
+use crate::tables::model::steps::spec::Layout;
+use crate::{Misuse, Row, StepStatus, TableId, limits};
+
+impl<'a> CommandContext<'a> {
+    /// Returns up to `limit` rows whose keys have a prefix, without that prefix, starting at the suffix `from`.
+    pub(super) fn with_prefix(
+        &self,
+        table: TableId,
+        prefix: &[u8],
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, Misuse> {
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+        let end = last.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
+        let (rows, _) = self.merged(table, &[prefix, from].concat(), end.as_deref(), limit, false)?;
+        Ok(rows
+            .into_iter()
+            .take(limit)
+            .map(|(key, row)| (key.slice(prefix.len()..), row.document))
+            .collect())
+    }
+
+    pub(super) fn ledger_get<T: Codec>(&self, run: Run<'_>, key: &[u8]) -> Result<Option<T>, Misuse> {
+        let row = self.row(run.ledger()?, key)?;
+        Ok(row.map(|row| decode(key, &row.document)).transpose()?)
+    }
+
+    pub(super) fn ledger_put<T: Codec>(&mut self, run: Run<'_>, key: &[u8], value: Option<&T>) -> Result<(), Misuse> {
+        self.effects
+            .writes
+            .insert(run.ledger()?, key, value.map(|it| Row::system(it.to_bytes())));
+        Ok(())
+    }
+
+    pub(super) fn link_of(&self, run: Run<'_>, group: &GroupKey) -> Result<Option<Link>, Misuse> {
+        self.ledger_get(run, &Kind::Link.key(run.number, &[&group.0]))
+    }
+
+    /// Returns the group whose new rows have the id `new_id`.
+    pub(super) fn owner_of(&self, run: Run<'_>, new_id: &Bytes) -> Result<Option<(GroupKey, Link)>, Misuse> {
+        let recorded = self.ledger_get(run, &Kind::Owner.key(run.number, &[new_id]))?;
+        let group = recorded.map_or_else(|| GroupKey::new(Layout::Old, new_id), GroupKey);
+        let link = self
+            .link_of(run, &group)?
+            .filter(|it| it.new_id.as_ref() == Some(new_id));
+        Ok(link.map(|link| (group, link)))
+    }
+
+    /// Replaces a group's link, and the rows that lead to it. An empty link is not stored.
+    pub(super) fn replace_link(
+        &mut self,
+        run: Run<'_>,
+        group: &GroupKey,
+        before: &Link,
+        after: &Link,
+    ) -> Result<(), Misuse> {
+        if before == after {
+            return Ok(());
+        }
+        for (link, other, is_present) in [(before, after, false), (after, before, true)] {
+            if let Some(id) = link.new_id.as_ref().filter(|_| link.new_id != group.id_in(Layout::Old)) {
+                self.ledger_put(run, &Kind::Owner.key(run.number, &[id]), is_present.then_some(&group.0))?;
+            }
+            for watch in link.watches.difference(&other.watches) {
+                let key = Kind::Watcher.key(run.number, &[&watch.to_be_bytes(), &group.0]);
+                self.ledger_put(run, &key, is_present.then_some(&true))?;
+            }
+        }
+        self.ledger_put(
+            run,
+            &Kind::Link.key(run.number, &[&group.0]),
+            Some(after).filter(|it| **it != Link::default()),
+        )
+    }
+
+    /// Returns up to `limit` of the groups that depend on a row, starting at the key `from`.
+    pub(super) fn watchers(
+        &self,
+        run: Run<'_>,
+        watch: u64,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<GroupKey>, Misuse> {
+        let found = self.with_prefix(
+            run.ledger()?,
+            &Kind::Watcher.key(run.number, &[&watch.to_be_bytes()]),
+            from,
+            limit,
+        )?;
+        Ok(found.into_iter().map(|(group, _)| GroupKey(group)).collect())
+    }
+
+    /// Writes or deletes a row that `counter` counts. Returns whether the row has changed.
+    pub(super) fn put_counted(
+        &mut self,
+        run: Run<'a>,
+        key: &[u8],
+        value: Option<Bytes>,
+        counter: fn(&mut StepStatus) -> &mut u64,
+    ) -> Result<bool, Misuse> {
+        let before = self.row(run.ledger()?, key)?.map(|it| it.document);
+        if before.is_some() != value.is_some() {
+            let change = if value.is_some() { 1 } else { -1 };
+            self.update_status(run, |status| {
+                *counter(status) = counter(status).saturating_add_signed(change)
+            })?;
+        }
+        let has_changed = before != value;
+        if has_changed {
+            self.effects.writes.insert(run.ledger()?, key, value.map(Row::system));
+        }
+        Ok(has_changed)
+    }
+
+    /// Records the reason why a group blocks the switch, or that it no longer does.
+    pub(super) fn set_problem(
+        &mut self,
+        run: Run<'a>,
+        group: &GroupKey,
+        problem: Option<(Problem, String)>,
+    ) -> Result<(), Misuse> {
+        let key = |kind: Problem| Kind::Problem.key(run.number, &[&[kind as u8], &group.0]);
+        let text = |kind: Problem| {
+            let (_, text) = problem.as_ref().filter(|(found, _)| *found == kind)?;
+            Some(Bytes::from(
+                text.chars().take(limits::SAMPLE_BYTES_MAX).collect::<String>(),
+            ))
+        };
+        let has_changed = self.put_counted(run, &key(Problem::Failed), text(Problem::Failed), |it| &mut it.failed)?
+            | self.put_counted(run, &key(Problem::RemovesRows), text(Problem::RemovesRows), |it| {
+                &mut it.removing
+            })?;
+        if !has_changed {
+            return Ok(());
+        }
+        let first = self.with_prefix(
+            run.ledger()?,
+            &Kind::Problem.key(run.number, &[]),
+            &[],
+            limits::CONVERSION_SAMPLES_MAX,
+        )?;
+        let samples = first.iter().map(|(_, text)| String::from_utf8_lossy(text).into_owned());
+        self.update_status(run, |status| status.samples = samples.collect())
+    }
+
+    fn update_status(&mut self, run: Run<'a>, update: impl FnOnce(&mut StepStatus)) -> Result<(), Misuse> {
+        let key = Kind::Status.key(run.number, &[]);
+        let mut status: StepStatus = self.ledger_get(run, &key)?.unwrap_or_default();
+        update(&mut status);
+        self.ledger_put(run, &key, Some(&status))?;
+        self.step_work().statuses.insert(run.number, status);
+        Ok(())
+    }
+}

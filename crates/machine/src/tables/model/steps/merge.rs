@@ -1,0 +1,66 @@
+//! The three-way merge that applies a write in one layout to a group's rows in the other.
+
+use std::collections::BTreeSet;
+
+use super::remainder::{StepRemainder, document, expiry};
+use super::{Name, Rows, Value};
+use crate::tables::model::remainders::patch::{self, Item};
+
+/// The actual rows of a group, and the values that they have lost.
+#[derive(Debug, Default)]
+pub(crate) struct Merge {
+    pub(crate) rows: Rows,
+    /// The values that a write has replaced.
+    pub(crate) displaced: Vec<(Name, Item)>,
+    /// The values of the rows that a write has removed.
+    pub(crate) removed: Vec<(Name, Item)>,
+}
+
+impl Merge {
+    /// Applies a write that changes the converted rows from `before` to `after`.
+    pub(crate) fn apply(&mut self, before: &Rows, after: &Rows) {
+        let actual = std::mem::take(&mut self.rows);
+        if after.is_empty() {
+            return self
+                .removed
+                .extend(StepRemainder::between(&actual, Some(before)).items());
+        }
+        let unmatched = unmatched_tables(&actual, before, after);
+        for name in actual.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+            let [actual, before, after] = [&actual, before, after].map(|rows| rows.get(name));
+            let named = |items: Vec<Item>| items.into_iter().map(|item| (name.clone(), item));
+            let retained = || named(patch::difference(document(actual), document(before)));
+            if unmatched.contains(&name.0) {
+                self.displaced.extend(retained());
+                self.rows.extend(after.map(|it| (name.clone(), it.clone())));
+            } else if before.is_some() && after.is_none() {
+                self.removed.extend(retained());
+            } else {
+                let mut split = patch::split(document(actual), document(before), document(after));
+                let keeps_expiry = actual.is_some() && before.map(|it| it.expires) == after.map(|it| it.expires);
+                let expires = expiry(if keeps_expiry { actual } else { after });
+                let document = patch::restore(after.map(|it| it.document.clone()), &split.kept, &mut split.displaced);
+                self.rows
+                    .extend(document.map(|document| (name.clone(), Value { document, expires })));
+                self.displaced.extend(named(split.displaced));
+            }
+        }
+    }
+}
+
+/// Returns the changed tables in which the conversion gives the rows other keys than they have. Merging those by key would
+/// duplicate a changed row, and would keep a deleted one.
+fn unmatched_tables<'r>(actual: &'r Rows, before: &'r Rows, after: &'r Rows) -> BTreeSet<&'r String> {
+    let only_in = |rows: &'r Rows, other: &Rows| -> BTreeSet<&'r String> {
+        rows.keys()
+            .filter(|name| !other.contains_key(*name))
+            .map(|(table, _)| table)
+            .collect()
+    };
+    let mut tables = &only_in(actual, before) & &only_in(before, actual);
+    tables.retain(|table| {
+        let [before, after] = [before, after].map(|rows| rows.iter().filter(|(name, _)| name.0 == **table));
+        before.ne(after)
+    });
+    tables
+}

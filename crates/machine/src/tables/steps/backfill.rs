@@ -1,0 +1,163 @@
+//! The backfill of steps, at one batch per entry, and their blockers.
+
+use crate::command::context::{CommandContext, Tables};
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, World};
+use crate::tables::batch::{Prefetched, RowBatch, next_rows};
+use crate::tables::model::steps::Scan;
+use crate::tables::model::steps::ledger::GroupKey;
+use crate::tables::model::steps::remainder::StepRemainder;
+use crate::tables::model::steps::spec::Layout;
+use crate::{
+    BlockerKind, Catalog, ChangeId, Decision, FillTable, Index, Misuse, PendingStep, RunningSteps, StateError,
+    StateRead, Stop, limits,
+};
+
+/// Returns the next batch of at most `rows` rows, if one is due. Its number follows those of moves.
+pub(crate) fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> {
+    let running = catalog.stepping(name).filter(|it| !it.paused && !it.is_current())?;
+    Some(FillTable {
+        application: name.to_owned(),
+        number: limits::MOVES_MAX as u64 + running.scan,
+        after: running.reached.clone(),
+        rows,
+    })
+}
+
+fn of_change(catalog: &Catalog, change: ChangeId) -> Option<&RunningSteps> {
+    catalog
+        .stepping(&catalog.upgrade(change)?.application)
+        .filter(|it| it.change == change)
+}
+
+pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
+    let Some(running) = of_change(catalog, change) else {
+        return Vec::new();
+    };
+    let pending = running.steps.iter().map(|step| {
+        let mut status = step.status.clone();
+        // Until then, a group can fail because a row that it looks up has not been converted.
+        if running.done.is_none() {
+            status = crate::StepStatus::default();
+        } else if running.approved {
+            status.removing = 0;
+        }
+        let (spec, paused) = (&step.bound.spec, running.paused);
+        PendingStep {
+            change,
+            name: spec.name.clone(),
+            tables: spec.table_names().cloned().collect(),
+            scanned: step.scanned,
+            paused,
+            status,
+        }
+    });
+    let blocking = pending.filter(|it| running.done.is_none() || it.status.queued > 0 || it.has_violations());
+    blocking.map(|pending| BlockerKind::Step { pending }).collect()
+}
+
+pub(crate) fn waits_for_approval(catalog: &Catalog, change: ChangeId) -> bool {
+    of_change(catalog, change)
+        .is_some_and(|it| !it.approved && it.done.is_some() && it.steps.iter().any(|it| it.status.removing > 0))
+}
+
+/// Accepts that the steps remove rows, including those that are written later.
+pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) {
+    let name = catalog
+        .upgrade(change)
+        .filter(|_| waits_for_approval(catalog, change))
+        .map(|it| it.application.clone());
+    if let Some(running) = name.and_then(|name| catalog.stepping_mut(&name)) {
+        running.approved = true;
+    }
+}
+
+/// Processes rows until the batch ends or has cost enough. Returns their number.
+fn visit(
+    context: &mut CommandContext<'_>,
+    running: &RunningSteps,
+    batch: &RowBatch,
+    rows: u64,
+) -> Result<usize, Misuse> {
+    let mut visited = 0;
+    if let Some((number, _, scan)) = running.current_scan() {
+        while let Some((key, _)) = batch.rows.get(visited).filter(|_| context.may_convert_more()) {
+            context.backfill_step(number, scan, key)?;
+            visited += 1;
+        }
+    } else {
+        context.take_queued_groups(
+            usize::try_from(rows)
+                .unwrap_or(usize::MAX)
+                .min(limits::CONVERT_ROWS_MAX),
+        )?;
+    }
+    context.propagate_steps()?;
+    Ok(visited)
+}
+
+impl Machine {
+    fn next_step_rows(
+        &mut self,
+        running: &RunningSteps,
+        state: &dyn StateRead,
+        rows: u64,
+    ) -> Result<RowBatch, StateError> {
+        match running.current_scan() {
+            Some((_, store, Scan::Restore)) => {
+                // This key follows the records of all old groups, whose ids never start with two such bytes.
+                let first = StepRemainder::key_of(&GroupKey::new(Layout::Old, &[u8::MAX; 2]));
+                next_rows(state, store, (&running.reached[..]).max(&first), rows)
+            }
+            Some((_, table, _)) => {
+                self.scan_batch((running.ledger, running.scan), state, table, &running.reached, rows)
+            }
+            None => Ok(RowBatch::default()),
+        }
+    }
+
+    /// Applies a batch that [`next_batch`] has returned.
+    pub(crate) fn fill_steps(
+        &mut self,
+        index: Index,
+        fill: &FillTable,
+        (tables, running): (&Tables<'_>, &RunningSteps),
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let (batch, time) = (
+            self.next_step_rows(running, &*world.txn, fill.rows)?,
+            self.position.time,
+        );
+        let scan = running.current_scan();
+        let state = Prefetched {
+            state: &*world.txn,
+            table: scan.map_or(running.ledger, |(_, table, _)| table),
+            batch: &batch,
+        };
+        let mut context = CommandContext::writing(tables, &state, world.converter, time, index, (index.0, 0));
+        let visited = visit(&mut context, running, &batch, fill.rows).map_err(|misuse| match misuse {
+            Misuse::Stop(stop) => stop,
+            // A group that cannot be converted is recorded in the ledger, so this error is unexpected.
+            Misuse::Failed(failure) => Stop::Fault(failure.message()),
+        })?;
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
+        world.converter.end_entry();
+        self.commit_indexing(&fill.application, indexing, effects, world)?;
+        if let Some(((number, _, scan), running)) = scan.zip(self.catalog_mut().stepping_mut(&fill.application)) {
+            if let Scan::Convert(_) = scan {
+                running.steps[number].scanned += visited as u64;
+            }
+            if !batch.more && visited == batch.rows.len() {
+                running.scan += 1;
+                running.reached.clear();
+                running.done = running.current_scan().is_none().then_some(time);
+            } else if let Some((last, _)) = batch.rows[..visited].last() {
+                running.reached.clone_from(last);
+            }
+            let progress = (running.scan, running.reached.clone()).to_bytes();
+            self.position.digest.chain(&progress);
+        }
+        self.catalog_mut().forget_ended_scans();
+        Ok(Decision::Done { index })
+    }
+}

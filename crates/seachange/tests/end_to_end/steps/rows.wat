@@ -1,0 +1,30 @@
+;; An application that writes arbitrary rows. The payload of its command `w` is a list of strings, each preceded by its
+;; length as a u16: a name that the configuration must have, and then the table, key and document of each write. An empty
+;; document deletes the row.
+(module
+  (import "app_1" "get" (func $get (param i32 i32 i32 i32 i32 i32) (result i64)))
+  (import "app_1" "put" (func $put (param i32 i32 i32 i32 i32 i32)))
+  (import "app_1" "delete" (func $delete (param i32 i32 i32 i32)))
+  (memory (export "memory") 32)
+  (data (i32.const 0) "\00\01{}/config")
+  (global $at (mut i32) (i32.const 0))
+  (func $next (result i32 i32)
+    (i32.add (global.get $at) (i32.const 2))
+    (i32.load16_u (global.get $at))
+    (global.set $at (i32.add (i32.add (global.get $at) (i32.const 2)) (i32.load16_u (global.get $at)))))
+  (func $write (param i32 i32 i32 i32 i32 i32)
+    (if (local.get 5)
+      (then (call $put (local.get 0) (local.get 1) (local.get 2) (local.get 3) (local.get 4) (local.get 5)))
+      (else (call $delete (local.get 0) (local.get 1) (local.get 2) (local.get 3)))))
+  (func (export "abi_version") (result i32) (i32.const 1))
+  (func (export "buffer") (param i32) (result i32) (i32.const 1024))
+  (func (export "apply") (param $input i32) (param $len i32) (result i64)
+    (global.set $at (i32.add (local.get $input) (i32.const 5)))
+    (if (i64.lt_s (call $get (i32.const 4) (i32.const 7) (call $next) (i32.const 64) (i32.const 64)) (i64.const 0))
+      (then (return (i64.const 0x100000003))))
+    (loop $writes
+      (if (i32.lt_u (global.get $at) (i32.add (local.get $input) (local.get $len)))
+        (then (call $write (call $next) (call $next) (call $next)) (br $writes))))
+    (i64.const 1))
+  (func (export "query") (param i32 i32) (result i64) (i64.const 0x100000003))
+  (func (export "migrate") (param i32 i32) (result i64) (i64.const 0x100000003)))
