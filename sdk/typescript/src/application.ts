@@ -1,5 +1,6 @@
 import type { Config } from "./config.js";
 import type { Command, Query } from "./handler.js";
+import type { Step } from "./step.js";
 import type { Stream } from "./stream.js";
 import type { Table } from "./table.js";
 
@@ -36,11 +37,12 @@ export interface Application {
   /** The names of the endpoints that the application calls. */
   endpoints?: string[];
   moves?: Move[];
+  steps?: Step[];
   expectedDifferences?: ExpectedDifference[];
 }
 
 /** Declares the application. The result must be the default export of `src/app.ts`. */
 export function application(declaration: Application): Required<Application> {
   const lists = { commands: [], queries: [], tables: [], streams: [], config: [], endpoints: [], moves: [] };
-  return { about: "", ...lists, expectedDifferences: [], ...declaration };
+  return { about: "", ...lists, steps: [], expectedDifferences: [], ...declaration };
 }

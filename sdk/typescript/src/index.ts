@@ -10,5 +10,6 @@ export type { Key } from "./native.js";
 export { Refusal } from "./refusal.js";
 export type { IndexRange, KeyRange, Row } from "./scan.js";
 export { s, type Infer, type Json, type Schema } from "./schema.js";
+export { step, type Group, type Grouping, type Step } from "./step.js";
 export { stream, type Stream } from "./stream.js";
 export { chain, conversion, table, type Chain, type Conversion, type Index, type Table } from "./table.js";

@@ -24,7 +24,7 @@ const built = buildModule(import.meta.dirname, "fixture/app.ts");
 /** Writes the package. All versions have the same module, so the node compiles it only once. */
 function writePackage(changes: Partial<typeof built.description>): string {
   writeFileSync(join(cluster.directory, "fixture.wasm"), built.module);
-  for (const [name, text] of generateFiles({ ...built.description, ...changes })) {
+  for (const [name, text] of generateFiles({ ...built.description, steps: [], ...changes })) {
     mkdirSync(dirname(join(cluster.directory, name)), { recursive: true });
     writeFileSync(join(cluster.directory, name), text);
   }
@@ -174,4 +174,19 @@ test("uncaught exception reverts an upgrade", async () => {
   // Only version 2 traps on this command, so version 1 takes over and applies it.
   assert.equal((await send(["crash"]))[0]?.outcome, "applied");
   assert.equal(stage(), "reverted");
+});
+
+test("step converts groups in both directions", async () => {
+  const { tables, steps } = built.description;
+  const values = tables.find(({ name }) => name === "values") ?? assert.fail();
+  await evaluate("[...values.scan()].forEach(({ key }) => values.delete(key))");
+  await evaluate('values.put("a", { tags: ["x"], size: 2n ** 70n + 1n })');
+  const added = ["tags", "sizes"].map((name) => ({ ...values, name }));
+  const directory = writePackage({ version: 3, tables: [...tables, ...added], steps });
+  const upgraded = cluster.run("app", "upgrade", "fixture", directory);
+  const { key } = JSON.parse(cluster.run("scan", "fixture", "values", "--json"));
+  assert.match(key, /^[\da-f-]{36}$/);
+  await evaluate(`table("tags", s.string()).put("${key}/y", "y")`);
+  cluster.run("change", "revert", /change revert (\d+)/.exec(upgraded)?.[1] ?? assert.fail(upgraded));
+  assert.deepEqual((await evaluate('values.get("a")')).reply, { tags: ["x", "y"], size: 2n ** 70n + 1n });
 });

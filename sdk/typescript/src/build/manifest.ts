@@ -133,6 +133,7 @@ function manifest(app: Description, files: Map<string, string>, warn?: Warn): st
     tables: new Sections(tables),
     streams: new Sections(streams),
     moves: new Sections(moves),
+    steps: new Sections(app.steps),
     expected_differences: new Sections(app.expectedDifferences),
   });
 }

@@ -1,6 +1,7 @@
 import type { Application, ExpectedDifference, Move } from "../application.js";
 import type { Cast } from "../handler.js";
 import { ANYTHING, type JsonSchema, type Schema } from "../schema.js";
+import type { Step } from "../step.js";
 import type { Conversion, Index } from "../table.js";
 
 interface Operation {
@@ -31,6 +32,7 @@ export interface Description {
   config: { name: string; value: unknown }[];
   endpoints: string[];
   moves: Move[];
+  steps: Omit<Step, "run">[];
   expectedDifferences: ExpectedDifference[];
 }
 
@@ -72,6 +74,7 @@ export function describe(app: Required<Application>): Description {
       return { ...operation(command), version, internal, upcasts };
     }),
     queries: app.queries.map(operation),
+    steps: app.steps.map(({ name, from, to, reads }) => ({ name, from, to, reads })),
     tables: app.tables.map(({ name, schema, options: { shape = 1, converts = [], chain, indexes = {} } }) => {
       return {
         name,

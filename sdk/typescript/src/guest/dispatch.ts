@@ -27,12 +27,12 @@ function undeclared(code: string, what: string): never {
 }
 
 /** A conversion, with the shape and the schema of the documents that its `up` returns. */
-interface Step {
+interface Link {
   conversion: Conversion<unknown>;
   later: { shape: number; schema: Schema<unknown> };
 }
 
-function stepsOf({ schema, options: { shape = 1, converts = [], chain } }: Table<unknown>): Step[] {
+function linksOf({ schema, options: { shape = 1, converts = [], chain } }: Table<unknown>): Link[] {
   const [current, links] = [{ shape, schema }, chain?.links ?? []];
   return [
     ...converts.map((conversion) => ({ conversion, later: current })),
@@ -40,9 +40,9 @@ function stepsOf({ schema, options: { shape = 1, converts = [], chain } }: Table
   ];
 }
 
-function migrate(steps: Step[] | undefined, name: string, from: number, to: number, key: Key): void {
+function migrate(links: Link[] | undefined, name: string, from: number, to: number, key: Key): void {
   const { conversion, later } =
-    steps?.find(
+    links?.find(
       ({ conversion: { shape }, later }) =>
         (shape === from && later.shape === to) || (shape === to && later.shape === from),
     ) ?? undeclared("unknown_migration", `a conversion of ${name} from shape ${from} to ${to}`);
@@ -51,6 +51,14 @@ function migrate(steps: Step[] | undefined, name: string, from: number, to: numb
   const target = isUp ? later.schema : conversion.schema;
   const document = native.input(source.handle, rejectDocument);
   native.output(target.handle, isUp ? conversion.up(document, key) : conversion.down(document, key));
+}
+
+/** The host calls the functions of a step as the queries `NAME/up` and `NAME/down`. */
+function runStep(app: Required<Application>, query: string): void {
+  const [name, direction] = query.split("/");
+  const step = app.steps.find((step) => step.name === name);
+  if (step && (direction === "up" || direction === "down")) return step.run(direction);
+  undeclared("unknown_query", `the ${direction ? "step" : "query"} ${name}`);
 }
 
 export function serve(app: Required<Application>): void {
@@ -62,7 +70,7 @@ export function serve(app: Required<Application>): void {
     commands.set(command.name, versions);
   }
   const queries = new Map(app.queries.map((query) => [query.name, query]));
-  const steps = new Map(app.tables.map((table) => [table.name, stepsOf(table)]));
+  const links = new Map(app.tables.map((table) => [table.name, linksOf(table)]));
   const tables = new Map(app.tables.map((table) => [table.name, table]));
   native.serve({
     // These two functions share no code, because a call costs time and one level of the limited call depth.
@@ -71,11 +79,12 @@ export function serve(app: Required<Application>): void {
       native.output(command.reply.handle, command.run(context, native.input(command.payload.handle, refusePayload)));
     },
     query(name) {
-      const query = queries.get(name) ?? undeclared("unknown_query", `the query ${name}`);
+      const query = queries.get(name);
+      if (query === undefined) return runStep(app, name);
       native.output(query.reply.handle, query.run(context, native.input(query.payload.handle, refusePayload)));
     },
     migrate(name, from, to, key) {
-      if (from !== to) return migrate(steps.get(name), name, from, to, key);
+      if (from !== to) return migrate(links.get(name), name, from, to, key);
       // A row check asks whether this version can read the row.
       const table = tables.get(name) ?? undeclared("unknown_migration", `the table ${name}`);
       native.input(table.schema.handle, refuseRow);

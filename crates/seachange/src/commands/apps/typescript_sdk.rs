@@ -38,6 +38,7 @@ pub static FILES: &[(&str, &[u8])] = files![
     "src/refusal.ts",
     "src/scan.ts",
     "src/schema.ts",
+    "src/step.ts",
     "src/stream.ts",
     "src/table.ts",
     "src/testing/guest.ts",
