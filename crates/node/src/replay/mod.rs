@@ -14,6 +14,7 @@ mod proof;
 mod recording;
 mod rule_changes;
 mod runner;
+mod sandbox;
 mod tables;
 mod what_if;
 
@@ -25,5 +26,6 @@ pub use proof::{Proof, Witness};
 pub use recording::{RecordedEntry, Recording, Trial, Tried};
 pub use rule_changes::RuleChange;
 pub use runner::{First, Replay, Step};
+pub use sandbox::Sandbox;
 pub use tables::{RowDiffers, RowRead, TableCompared};
 pub use what_if::{Compared, EmittedEvent, EventsDiffer, OutcomesDiffer, WhatIf};

@@ -46,7 +46,7 @@ pub enum Command {
     Install(install::InstallArguments),
     /// Upgrade an application to its next version without downtime
     Upgrade(install::UpgradeArguments),
-    /// Run an application's unit tests, or run recorded commands against it and report the differences; needs no cluster
+    /// Run an application's unit tests, its migration from another version, or recorded commands; needs no cluster
     Test(test::TestArguments),
     /// Show the progress of converting rows to the newest shape, and set its rate
     Convert(convert::ConvertArguments),

@@ -1,5 +1,6 @@
 //! Steps over groups of rows.
 
+mod app_test;
 mod history;
 mod model;
 
@@ -16,12 +17,12 @@ async fn resources_share_their_properties() {
     let resources = ["a", "b"].map(|id| json!({"id": id, "kind": "server", "properties": {"zone": "east"}}));
     line.ok(&["send", "resources", "import", &json!(resources).to_string()]);
     assert_check(
-        &line.dry_run(0, &["app", "upgrade", &package]),
+        &line.dry_run(0, &["app", "upgrade", "resources", &package]),
         "steps",
         Verdict::Met,
         &["share-properties", "4 rows"],
     );
-    line.ok(&["app", "upgrade", &package, "--verify-data"]);
+    line.ok(&["app", "upgrade", "resources", &package, "--verify-data"]);
     let sets = || line.ok(&["scan", "resources", "property_sets", "--json"]);
     assert_eq!(sets().lines().count(), 1);
     for zone in ["north", "west"] {
@@ -52,6 +53,6 @@ async fn resources_share_their_properties() {
     );
 
     // Only an event refers to the set with the zone `north`.
-    line.ok(&["app", "upgrade", &package]);
+    line.ok(&["app", "upgrade", "resources", &package]);
     assert_eq!(sets(), written);
 }

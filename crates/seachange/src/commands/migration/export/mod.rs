@@ -1,7 +1,7 @@
 //! `seachange migrate export`: writes rows as newline-delimited JSON.
 
 pub(super) mod documents;
-pub(super) mod line;
+pub(crate) mod line;
 mod omissions;
 pub(super) mod reader;
 

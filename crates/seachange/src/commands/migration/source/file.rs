@@ -21,7 +21,7 @@ const LINE_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
 const FIELDS_SHOWN_MAX: usize = 12;
 
 /// A file that can be read more than once.
-pub(super) struct InputFile<'a> {
+pub(crate) struct InputFile<'a> {
     name: &'a str,
     file: File,
     /// The file's size when it was opened.
@@ -33,7 +33,7 @@ pub(super) struct InputFile<'a> {
 }
 
 /// One pass over a file.
-pub(super) struct Lines<'a> {
+pub(crate) struct Lines<'a> {
     file: &'a InputFile<'a>,
     payloads: Payloads,
     /// The lines that delete a row without `deleted`.

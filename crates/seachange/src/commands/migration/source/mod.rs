@@ -2,7 +2,7 @@
 
 mod columns;
 mod etcd;
-mod file;
+pub(crate) mod file;
 mod flags;
 mod prune;
 mod selection;

@@ -1,5 +1,10 @@
-//! `seachange app test`: runs an application's unit tests, or runs a version against a recording of another version's
-//! results.
+//! `seachange app test`: runs an application's unit tests, tests its migration, or runs it against a recording of another
+//! version's results.
+
+mod generate;
+mod migration;
+mod round_trip;
+mod shrink;
 
 use std::path::{Path, PathBuf};
 
@@ -19,6 +24,7 @@ use crate::commands::storage::replay::{Differences, explain};
 \
 Examples:
   seachange app test
+  seachange app test ./ledger-2 --from ./ledger-1 --rows ./export.ndjson
   seachange app test ./ledger-2 ./monday.recording
 
 Create a recording with: seachange replay --data ./copy --from-index 100 --to-index 900 --record ./monday.recording
@@ -35,16 +41,21 @@ pub struct TestArguments {
     /// Print JSON, one object per line
     #[arg(long, requires = "recording")]
     pub json: bool,
+    #[command(flatten)]
+    migration: migration::Flags,
 }
 
 impl TestArguments {
-    /// Runs the unit tests or the recording.
+    /// Runs the unit tests, the migration or the recording.
     ///
     /// # Errors
     /// Fails if a test fails, if there are differences, or if the recording or the package is unusable.
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
         if let Some(recording) = &self.recording {
             return self.compare(recording, environment);
+        }
+        if let Some(previous) = &self.migration.from {
+            return self.migration.run(previous, &self.directory);
         }
         Language::of(&self.directory)?.test(&self.directory)?;
         output::line("the unit tests passed")

@@ -1,0 +1,314 @@
+//! A cluster of one node in memory, without Raft, in which `app test` runs real upgrades and reverts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use host::{Host, Registry, transform};
+use machine::limits::{MODULE_CHUNK_BYTES, SCAN_ROWS_MAX};
+use machine::log::codec::Codec;
+use machine::{
+    Applications, BlockerKind, Body, Call, CallError, CallOutcome, ChangeId, ChangeStep, ClusterId, Code, Context,
+    Contract, Decision, Digest, Entry, Genesis, Index, LEVEL_MAX, Machine, Manifest, ModuleChunk, NodeId, NodeReady,
+    Outcome, Output, PlanApplication, PlanWithSafeguards, Read, ReadValue, Readiness, RegisterNode, Request,
+    Safeguards, Step, TRANSFORM, TimeMs, Trap, World, remainders,
+};
+use store::EntryTxn;
+use store::state::{MemoryBackend, State};
+
+use super::Candidate;
+
+const NODE: NodeId = NodeId(1);
+/// The command that every version gains in the sandbox. It stores a row as the version's own code would.
+const PUT: &str = "seachange-test-put";
+const BATCH_ROWS: u64 = 200;
+
+/// Runs [`PUT`], and passes every other call to the real engine.
+struct Writer {
+    host: Host,
+    row: (String, Bytes, Bytes),
+}
+
+impl Applications for Writer {
+    fn call(
+        &mut self,
+        manifest: &Manifest,
+        code: &Code,
+        call: Call<'_>,
+        context: &mut dyn Context,
+    ) -> Result<CallOutcome, CallError> {
+        if !matches!(call, Call::Apply { command: PUT, .. }) {
+            return self.host.call(manifest, code, call, context);
+        }
+        let (table, key, document) = &self.row;
+        Ok(match context.put(table, key, document) {
+            Ok(()) => CallOutcome::Done(Bytes::new()),
+            Err(misuse) => CallOutcome::Trapped(Trap::Misuse(misuse)),
+        })
+    }
+
+    fn end_entry(&mut self) {
+        self.host.end_entry();
+    }
+}
+
+/// The production state machine with one application. Each error is a message for the application's author.
+pub struct Sandbox {
+    registry: Registry,
+    machine: Machine,
+    state: State,
+    writer: Writer,
+    converter: Host,
+    application: String,
+}
+
+impl Sandbox {
+    /// Installs a version.
+    ///
+    /// # Errors
+    /// Fails if a cluster would reject it.
+    pub fn new(registry: &Registry, version: &Candidate) -> Result<Sandbox, String> {
+        let mut sandbox = Sandbox {
+            registry: registry.clone(),
+            machine: Machine::default(),
+            state: State::open(Arc::new(MemoryBackend::default()), Default::default()),
+            writer: Writer {
+                host: registry.host(),
+                row: Default::default(),
+            },
+            converter: registry.host(),
+            application: version.manifest.application.clone(),
+        };
+        sandbox
+            .machine
+            .apply_members(Index(1), [NODE].into(), Default::default());
+        let founder = RegisterNode {
+            nonce: 1,
+            name: "test".to_owned(),
+            peer_address: "localhost:1".to_owned(),
+            http_address: "localhost:2".to_owned(),
+            level_max: LEVEL_MAX,
+            binary: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        sandbox.apply(Body::Genesis(Genesis {
+            cluster: ClusterId(1),
+            level: LEVEL_MAX,
+            founder,
+        }))?;
+        sandbox.upgrade(version)?;
+        Ok(sandbox)
+    }
+
+    fn apply(&mut self, body: Body) -> Result<Output, String> {
+        let index = self.machine.applied().next();
+        let mut world = World {
+            txn: &mut EntryTxn::new(&mut self.state),
+            applications: &mut self.writer,
+            converter: &mut self.converter,
+            rehearser: None,
+            level_max: LEVEL_MAX,
+        };
+        match self.machine.apply(
+            index,
+            &Entry {
+                time: TimeMs(index.0),
+                body,
+            }
+            .to_bytes(),
+            &mut world,
+        ) {
+            Ok(Output::Decision(Decision::Refused { reason, .. })) => Err(machine::translate(&reason).to_string()),
+            result => result.map_err(|stop| stop.reason().to_owned()),
+        }
+    }
+
+    fn step(&mut self, change: ChangeId, step: Step) -> Result<(), String> {
+        self.apply(Body::ChangeStep(ChangeStep {
+            change,
+            step,
+            reason: String::new(),
+        }))
+        .map(drop)
+    }
+
+    fn finish_background_work(&mut self) -> Result<(), String> {
+        loop {
+            let (catalog, name) = (self.machine.catalog(), &self.application);
+            let body = (machine::next_move(catalog, name, BATCH_ROWS).map(Body::FillTable))
+                .or_else(|| machine::next_fill(catalog, name, BATCH_ROWS).map(Body::FillIndex))
+                .or_else(|| machine::next_batch(catalog, name, BATCH_ROWS).map(Body::ConvertRows));
+            let Some(body) = body else { return Ok(()) };
+            self.apply(body)?;
+        }
+    }
+
+    fn plan(&mut self, version: &Candidate) -> Result<ChangeId, String> {
+        let (mut manifest, mut contract, code) =
+            (version.manifest.clone(), version.contract.clone(), version.code.clone());
+        manifest.commands.push(machine::manifest::CommandSpec {
+            name: PUT.to_owned(),
+            versions: vec![1],
+        });
+        contract.endpoints.clear();
+        if !self.registry.is_ready(&code, &manifest) {
+            self.registry
+                .prepare(&manifest, &code, version.module.as_deref())
+                .map_err(|it| it.to_string())?;
+        }
+        if let (Code::Wasm { module, .. }, Some(bytes)) = (&code, &version.module) {
+            for (position, chunk) in bytes.chunks(MODULE_CHUNK_BYTES).enumerate() {
+                let (bytes_total, at) = (bytes.len() as u64, (position * MODULE_CHUNK_BYTES) as u64);
+                self.apply(Body::ModuleChunk(ModuleChunk {
+                    module: *module,
+                    bytes_total,
+                    at,
+                    bytes: Bytes::copy_from_slice(chunk),
+                }))?;
+            }
+        }
+        let is_upgrade = self.machine.catalog().active_version(&manifest.application).is_some();
+        let safeguards = Safeguards {
+            contract: (!contract.is_empty()).then(|| Box::new(contract)),
+            allow_breaking: is_upgrade.then(|| "the test has no clients".to_owned()),
+            ..Safeguards::default()
+        };
+        self.apply(Body::PlanWithSafeguards(PlanWithSafeguards {
+            plan: PlanApplication {
+                manifest,
+                code,
+                finalize: false,
+            },
+            safeguards,
+        }))?;
+        Ok(ChangeId(self.machine.applied().0))
+    }
+
+    /// Upgrades to a version, and approves the rows that its steps remove.
+    ///
+    /// # Errors
+    /// Fails if a cluster would reject the plan, or if anything else blocks the switch.
+    pub fn upgrade(&mut self, version: &Candidate) -> Result<ChangeId, String> {
+        if version.contract.programs().next().is_some() && self.machine.catalog().active_version(TRANSFORM).is_none() {
+            self.upgrade(&Candidate {
+                manifest: transform::manifest(),
+                contract: Contract::default(),
+                code: transform::code(),
+                module: Some(transform::MODULE.to_vec()),
+            })?;
+        }
+        let change = self.plan(version)?;
+        let readiness = Readiness::Ready {
+            instrumented: Digest([0; 32]),
+        };
+        self.apply(Body::NodeReady(NodeReady {
+            node: NODE,
+            change,
+            readiness,
+        }))?;
+        self.finish_background_work()?;
+        let blockers = machine::change::report(self.machine.catalog(), change, self.machine.time()).blockers;
+        let is_removal =
+            |kind: &BlockerKind| matches!(kind, BlockerKind::Step { pending } if pending.status.failed == 0);
+        if let Some(blocker) = blockers.iter().find(|it| !is_removal(&it.kind)) {
+            return Err(machine::translate(&blocker.kind.to_string()).to_string());
+        }
+        if !blockers.is_empty() {
+            self.step(change, Step::Approve)?;
+        }
+        self.step(change, Step::Switch)?;
+        Ok(change)
+    }
+
+    /// Reverts an upgrade, and converts the rows back.
+    ///
+    /// # Errors
+    /// Fails if the revert would need an approval.
+    pub fn revert(&mut self, change: ChangeId) -> Result<(), String> {
+        self.step(change, Step::Revert)?;
+        self.finish_background_work()
+    }
+
+    /// Writes a row as the active version. Returns the failure of the command, if any.
+    ///
+    /// # Errors
+    /// Fails if the state machine has stopped.
+    pub fn put(&mut self, table: &str, key: &Bytes, document: &Bytes) -> Result<Option<machine::Failure>, String> {
+        self.writer.row = (table.to_owned(), key.clone(), document.clone());
+        let request = Request {
+            caller: None,
+            idempotency_key: None,
+            application: self.application.clone(),
+            command: PUT.to_owned(),
+            version: 1,
+            payload: Bytes::new(),
+        };
+        let Output::Replies(mut replies) = self.apply(Body::Requests(vec![request]))? else {
+            return Err("a write has no reply".to_owned());
+        };
+        match replies.pop().map(|it| it.outcome) {
+            Some(Outcome::Applied(_)) => Ok(None),
+            Some(Outcome::Failed(failure)) => Ok(Some(failure)),
+            other => Err(format!("a write has the outcome {other:?}")),
+        }
+    }
+
+    fn read(&mut self, read: &Read) -> Result<ReadValue, String> {
+        self.machine
+            .read(read, &self.state, &mut self.writer, &mut self.converter)
+            .map_err(|it| it.to_string())
+    }
+
+    /// Returns the keys and documents of a table, as the active version reads them.
+    ///
+    /// # Errors
+    /// Fails if a row cannot be converted.
+    pub fn rows(&mut self, table: &str) -> Result<Vec<(Bytes, Bytes)>, String> {
+        let mut rows: Vec<(Bytes, Bytes)> = Vec::new();
+        loop {
+            let start = rows
+                .last()
+                .map(|(key, _)| [key, &[0][..]].concat().into())
+                .unwrap_or_default();
+            let scan = Read::Scan {
+                application: self.application.clone(),
+                table: table.to_owned(),
+                start,
+                end: None,
+                limit: SCAN_ROWS_MAX,
+                reverse: false,
+            };
+            let ReadValue::Pairs { pairs, more } = self.read(&scan)? else {
+                return Err("a scan has no rows".to_owned());
+            };
+            rows.extend(pairs);
+            if !more {
+                return Ok(rows);
+            }
+        }
+    }
+
+    /// Counts, by JSON pointer, the values of an old table that finalizing the open upgrade would discard.
+    ///
+    /// # Errors
+    /// Fails if the state machine has stopped.
+    pub fn discards(&mut self, table: &str) -> Result<BTreeMap<String, u64>, String> {
+        let (mut counts, mut next) = (BTreeMap::new(), Some(Bytes::new()));
+        while let Some(after) = next.take() {
+            let request = remainders::Request::Dropped {
+                table: table.to_owned(),
+                after,
+                limit: SCAN_ROWS_MAX,
+            };
+            if let ReadValue::Remainders(page) = self.read(&Read::Remainders {
+                application: self.application.clone(),
+                request,
+            })? {
+                page.values
+                    .into_iter()
+                    .for_each(|it| *counts.entry(it.pointer).or_default() += 1);
+                next = page.next;
+            }
+        }
+        Ok(counts)
+    }
+}
