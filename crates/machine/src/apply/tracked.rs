@@ -25,12 +25,16 @@ impl Machine {
             level_max: world.level_max,
         };
         let output = self.apply_entry(index, payload, &mut tracked)?;
+        self.tracking.timers.record(index, tracker.timer_changes()?);
         let changes = tracker.into_changes(&self.catalog)?;
         self.record_changes(index, &changes, world.txn);
         self.observe_changes(index, &changes, world.txn)?;
         // `catalog` is shared, so any update has replaced it with a copy.
         if !Arc::ptr_eq(&catalog, &self.catalog) {
             self.reconcile_journals(index, &*world.txn)?;
+        }
+        if self.catalog.journals.is_empty() {
+            self.tracking.timers = Default::default();
         }
         Ok(output)
     }

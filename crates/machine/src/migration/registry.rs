@@ -30,6 +30,8 @@ pub enum Copied {
     ByOffset,
     /// As a definition that the target creates before the data that depends on it.
     Definition,
+    /// When the switch begins, before the fence.
+    BeforeFence,
     /// While the source is fenced.
     AtFence,
 }
@@ -43,6 +45,8 @@ pub enum Followed {
     ByOffset,
     /// By copying the current definition again when the switch begins.
     Definition,
+    /// By copying the changed items until the fence.
+    Changes,
     /// There are no later changes, because the state is copied after the fence.
     NotNeeded,
 }
@@ -112,6 +116,12 @@ const RECORDS: Treatment = Treatment::Moved {
     digested: Digested::Offsets,
     exported: Exported::BackupOnly,
 };
+const PRECOPIED: Treatment = Treatment::Moved {
+    copied: Copied::BeforeFence,
+    followed: Followed::Changes,
+    digested: Digested::Pages,
+    exported: Exported::BackupOnly,
+};
 const CLIENT_STATE: Treatment = Treatment::Moved {
     copied: Copied::AtFence,
     followed: Followed::NotNeeded,
@@ -135,11 +145,11 @@ kinds! {
     Producers "Kafka producers and transactions" => CLIENT_STATE;
     Groups "Kafka consumer groups" => CLIENT_STATE;
     Consumers "consumers" => CLIENT_STATE;
-    PendingTimers "pending timers" => CLIENT_STATE;
-    FailedTimers "failed timers" => CLIENT_STATE;
+    PendingTimers "pending timers" => PRECOPIED;
+    FailedTimers "failed timers" => PRECOPIED;
     Calls "pending and failed calls" => CLIENT_STATE;
     Remainders "remainders" => CLIENT_STATE;
-    Sessions "sessions" => CLIENT_STATE;
+    Sessions "sessions" => PRECOPIED;
     Roles "roles" => CLIENT_STATE;
     Tokens "tokens" => CLIENT_STATE;
     Revocations "revoked certificates" => CLIENT_STATE;
@@ -235,6 +245,7 @@ fields!(Catalog {
     recorded_moves: [Changes],
     steps: [Changes],
     renames: [Changes],
+    precopy: [Migrations],
     row_checks: [Changes],
     background_checks: [Changes],
     scan_ends: [Changes],
@@ -271,7 +282,7 @@ const _: fn(ReservedTable) -> &'static [StateKind] = |table| match table {
     ReservedTable::Kafka => &[StateKind::Topics, StateKind::Producers, StateKind::Groups],
     ReservedTable::Calls => &[StateKind::Calls],
     ReservedTable::Tiering => &[StateKind::OffloadRecords],
-    ReservedTable::ClientState | ReservedTable::Origins => &[StateKind::Migrations],
+    ReservedTable::ClientState | ReservedTable::Precopy | ReservedTable::Origins => &[StateKind::Migrations],
 };
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ pub(crate) enum ReservedTable {
     Origins = 6,
     Tiering = 8,
     Calls = 9,
+    Precopy = 10,
     Archive = 15,
 }
 

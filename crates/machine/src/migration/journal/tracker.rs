@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use super::{image_of, load_remainders};
 use crate::migration::model::journal::{RowImage, RowRemainders, TrackedChange, TrackedTables};
+use crate::migration::model::precopy::{TimerChange, timer_hash};
 use crate::tables::model::remainders::rows::RECORD;
-use crate::tables::model::timers::{TIMER_TABLE, expiring_row};
+use crate::tables::model::timers::{TIMER_TABLE, application_in, expiring_row};
 use crate::{Catalog, EventView, Feature, Offset, Row, RowHash, StateError, StateRead, StateTxn, TableId};
 
 /// A row, if it exists, with its remainders.
@@ -22,6 +23,8 @@ pub(crate) struct Tracker<'a> {
     catalog: &'a Catalog,
     originals: BTreeMap<(TableId, Bytes), RowState>,
     deleted: BTreeSet<(TableId, Bytes)>,
+    /// The hashes of the original rows of applications' timers.
+    timers: BTreeMap<Bytes, Option<u64>>,
     /// The first failure to read an original. `put` and `delete` cannot return it.
     error: Option<StateError>,
 }
@@ -34,8 +37,21 @@ impl<'a> Tracker<'a> {
             catalog,
             originals: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            timers: BTreeMap::new(),
             error: None,
         }
+    }
+
+    pub(crate) fn timer_changes(&mut self) -> Result<Vec<TimerChange>, StateError> {
+        let mut changes = Vec::new();
+        for (key, before) in std::mem::take(&mut self.timers) {
+            let after = self
+                .txn
+                .get(TIMER_TABLE, &key)?
+                .map(|it| Bytes::copy_from_slice(&it.document));
+            changes.extend((before.is_some() || after.is_some()).then_some(TimerChange { key, before, after }));
+        }
+        Ok(changes)
     }
 
     /// Returns the rows that differ from their originals, ordered by table and key. `catalog` is the catalog at the end
@@ -83,6 +99,15 @@ impl<'a> Tracker<'a> {
     }
 
     fn before_write(&mut self, table: TableId, key: &[u8]) {
+        if table == TIMER_TABLE && application_in(key).is_some() && !self.timers.contains_key(key) {
+            match self.txn.get(table, key) {
+                Ok(row) => drop(
+                    self.timers
+                        .insert(Bytes::copy_from_slice(key), row.map(|it| timer_hash(key, &it.document))),
+                ),
+                Err(error) => self.error = self.error.take().or(Some(error)),
+            }
+        }
         let mut stores = self.catalog.remainders.values().flatten();
         let row = match table {
             TIMER_TABLE => expiring_row(key),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::precopy::{Cursor, Page};
 use crate::{ChangeId, ClusterId, Index, TimeMs, record, variants};
 
 /// The cluster's serving state, and its relations to other clusters.
@@ -279,12 +280,18 @@ pub enum TakeoverStep {
         /// Whether the source has confirmed that it lifted the fence and continues to serve.
         lifted: bool,
     },
+    /// A page of timers and sessions, which continues the pre-copy at `after`.
+    Precopy { after: Cursor, page: Box<Page> },
+    /// Deletes a batch of the rows that the pre-copy of an ended takeover has left.
+    Clean,
 }
 variants!(TakeoverStep {
     1 Fenced { fence },
     2 Carry { time, predecessors, after, rows, all },
     3 Open { fence, forced },
     4 Fail { reason, lifted },
+    5 Precopy { after, page },
+    6 Clean {},
 });
 
 /// One item of transferred client state.

@@ -6,5 +6,6 @@ pub(crate) mod import;
 pub mod journal;
 pub mod lineage;
 pub mod mapping;
+pub mod precopy;
 pub mod replication;
 pub mod topics;

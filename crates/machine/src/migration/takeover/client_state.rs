@@ -2,7 +2,7 @@
 //! calls and remainders.
 //!
 //! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
-//! source has handed over.
+//! source has handed over. A pre-copy has usually transferred most timers and sessions already.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -14,6 +14,7 @@ use crate::calls::{self, CLIENT_STATE_PREFIX as CALLS};
 use crate::command::run::replace_row;
 use crate::kafka::CLIENT_STATE_PREFIX as KAFKA;
 use crate::log::codec::Codec;
+use crate::migration::model::precopy::{Cursor, PAGE_REQUEST, REST_REQUEST};
 use crate::state::machine::{Machine, World};
 use crate::state::system::CLIENT_STATE_TABLE;
 use crate::streams::model::is_partition;
@@ -27,6 +28,10 @@ use crate::{
 
 /// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
+/// The key of the row that lists the sessions whose pre-copy is current.
+const UNCHANGED_SESSIONS: &[u8] = &[SESSION];
+/// The size of a pre-copy's cursor, whose keys become the bounds of scans.
+const CURSOR_BYTES_MAX: usize = 8 << 10;
 /// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
 const CONSUMER: u8 = 2;
 /// The key prefix of a timer. Its owner, a zero byte and its key follow.
@@ -64,6 +69,10 @@ impl Catalog {
     }
 }
 
+fn unchanged_sessions(row: &ClientStateRow) -> BTreeSet<SessionId> {
+    Codec::from_bytes(&row.value).unwrap_or_default()
+}
+
 /// Splits the key of a consumer, without its prefix, into the stream and the consumer's name.
 fn consumer_names(key: &[u8]) -> Option<(&str, &str)> {
     std::str::from_utf8(key).ok()?.split_once('\0')
@@ -79,6 +88,37 @@ impl Machine {
         after: &[u8],
         state: &dyn StateRead,
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
+        let invalid = |error| StateError::Failed(format!("the cursor is invalid: {error}"));
+        match after.split_first() {
+            // Below this level, the next request could reach a released node.
+            Some((&PAGE_REQUEST, _)) if !self.catalog.has(Feature::Precopy) => Ok((Vec::new(), false)),
+            Some((&PAGE_REQUEST, cursor)) if cursor.len() <= CURSOR_BYTES_MAX => {
+                let value = self
+                    .precopy_page(Codec::from_bytes(cursor).map_err(invalid)?, state)?
+                    .to_bytes()
+                    .into();
+                Ok((
+                    vec![ClientStateRow {
+                        key: Bytes::new(),
+                        value,
+                    }],
+                    false,
+                ))
+            }
+            Some((&REST_REQUEST, request)) => {
+                let (copied, after): (Cursor, Bytes) = Codec::from_bytes(request).map_err(invalid)?;
+                self.export_without(&copied, &after, state)
+            }
+            _ => self.export_without(&Cursor::default(), after, state),
+        }
+    }
+
+    fn export_without(
+        &self,
+        copied: &Cursor,
+        after: &[u8],
+        state: &dyn StateRead,
+    ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         match after.split_first() {
             Some((&KAFKA, rest)) => self.export_kafka_state(rest, state),
             Some((&REMAINDERS, _)) => {
@@ -86,31 +126,52 @@ impl Machine {
                 let more = transfer::export(&self.catalog, state, after, &mut |key, value| page.add(key, || value))?;
                 Ok((page.rows, more))
             }
-            _ => self.export_common_state(after, state),
+            _ => self.export_common_state(copied, after, state),
         }
+    }
+
+    /// Adds the sessions after the key `after` to a page. Returns false if the page is full.
+    fn export_sessions(&self, copied: &Cursor, after: &[u8], page: &mut Page) -> bool {
+        let since = copied.sessions_since.unwrap_or_default();
+        if after < UNCHANGED_SESSIONS && copied.sessions_since.is_some() {
+            let unchanged = self
+                .sessions
+                .iter_from(Bound::Unbounded)
+                .filter(|(_, it)| it.is_unused_since(since));
+            page.add(UNCHANGED_SESSIONS.to_vec(), || {
+                BTreeSet::from_iter(unchanged.map(|(id, _)| id)).to_bytes()
+            });
+        }
+        let id = after
+            .get(1..)
+            .and_then(|id| id.try_into().ok())
+            .map(u64::from_be_bytes)
+            .map(SessionId);
+        let mut changed = self
+            .sessions
+            .iter_from(id.map_or(Bound::Unbounded, Bound::Excluded))
+            .filter(|(_, it)| !it.is_unused_since(since));
+        changed.all(|(id, session)| {
+            page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || {
+                session.encode_for_transfer()
+            })
+        })
     }
 
     /// Returns a page of the state that every target receives.
     fn export_common_state(
         &self,
+        copied: &Cursor,
         after: &[u8],
         state: &dyn StateRead,
     ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         let mut page = Page::default();
-        let (kind, rest) = after.split_first().unwrap_or((&0, &[]));
+        let kind = after.first().unwrap_or(&0);
         if let Some(offset) = index_offset::row(&self.catalog, after) {
             page.add(OFFSET_KEY.to_vec(), || offset);
         }
-        if *kind <= SESSION {
-            let id = rest.try_into().map(u64::from_be_bytes).map(SessionId);
-            let start = id.map_or(Bound::Unbounded, Bound::Excluded);
-            for (id, session) in self.sessions.iter_from(start) {
-                if !page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || {
-                    session.encode_for_transfer()
-                }) {
-                    return Ok((page.rows, true));
-                }
-            }
+        if *kind <= SESSION && !self.export_sessions(copied, after, &mut page) {
+            return Ok((page.rows, true));
         }
         if *kind <= CONSUMER {
             // The offsets in plain topics are part of the Kafka state.
@@ -122,7 +183,12 @@ impl Machine {
                 }
             }
         }
-        for name in self.catalog.applications.keys() {
+        for name in self
+            .catalog
+            .applications
+            .keys()
+            .filter(|name| !copied.applications.contains(*name))
+        {
             // Row expiry timers are not included, because they are rebuilt from the copied rows.
             let own = key_of(name, b"");
             let last = [&[TIMER], &own[1..]].concat();
@@ -167,12 +233,17 @@ impl Machine {
         takeover: &Takeover,
         world: &mut World<'_>,
     ) -> Result<Result<(), String>, Stop> {
+        self.tracking.staged_from.clear();
         for row in rows {
             // The offset is recorded in the catalog instead.
             if row.key == OFFSET_KEY && self.catalog.has(Feature::VerifiedMigrations) {
                 continue;
             }
             let known = match row.key.split_first() {
+                _ if row.key == UNCHANGED_SESSIONS && !takeover.is_reverse() => unchanged_sessions(row)
+                    .into_iter()
+                    .find(|id| self.sessions.has(*id))
+                    .map(|id| id.0),
                 Some((&SESSION, id)) if !takeover.is_reverse() => {
                     let id = id.try_into().map(u64::from_be_bytes).unwrap_or_default();
                     self.sessions.has(SessionId(id)).then_some(id)
@@ -239,6 +310,7 @@ impl Machine {
                 _ if row.key.starts_with(&CALLS) && self.catalog.has(Feature::Calls) => {
                     self.adopt_call(&row.key[CALLS.len()..], &row.value, world)?;
                 }
+                _ if row.key == UNCHANGED_SESSIONS => self.adopt_precopied_sessions(&unchanged_sessions(row), world)?,
                 Some((&SESSION, id)) => self.adopt_session(id, &row.value),
                 Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
@@ -257,6 +329,7 @@ impl Machine {
             }
             replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, &row.key, None)?;
         }
+        self.tracking.staged_from = rows.last().map(|it| it.key.clone()).unwrap_or_default();
         world.converter.end_entry();
         self.timer_next = timers::next_due(&*world.txn)?;
         Ok(all)
@@ -273,23 +346,29 @@ impl Machine {
     /// Returns up to `count` staged rows within a size limit, and whether these are all of them.
     fn staged_rows(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<ClientStateRow>, bool), Stop> {
         let (mut rows, mut bytes, mut all) = (Vec::new(), 0, true);
-        world.txn.scan(CLIENT_STATE_TABLE, &[], None, false, &mut |key, row| {
-            all = rows.len() < count && (bytes < limits::CLIENT_STATE_PAGE_BYTES || count == usize::MAX);
-            if all {
-                bytes += key.len() + row.document.len();
-                rows.push(ClientStateRow {
-                    key: Bytes::copy_from_slice(key),
-                    value: row.document.clone(),
-                });
-            }
-            all
-        })?;
+        world.txn.scan(
+            CLIENT_STATE_TABLE,
+            &self.tracking.staged_from,
+            None,
+            false,
+            &mut |key, row| {
+                all = rows.len() < count && (bytes < limits::CLIENT_STATE_PAGE_BYTES || count == usize::MAX);
+                if all {
+                    bytes += key.len() + row.document.len();
+                    rows.push(ClientStateRow {
+                        key: Bytes::copy_from_slice(key),
+                        value: row.document.clone(),
+                    });
+                }
+                all
+            },
+        )?;
         Ok((rows, all))
     }
 
     /// Imports a session. A session that cannot be decoded is dropped, and its client is told that the session has
     /// expired.
-    fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
+    pub(super) fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
         }

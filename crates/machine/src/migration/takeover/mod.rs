@@ -9,6 +9,7 @@ mod client_state;
 mod config;
 mod index_offset;
 pub(crate) mod lineage;
+mod precopy;
 mod sessions;
 
 use std::collections::BTreeSet;
@@ -204,13 +205,32 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         let id = request.change;
         let catalog = self.catalog.clone();
+        if request.step == TakeoverStep::Clean && catalog.precopy_to_clean() == Some(id) {
+            return self.clean_precopy(world).map(|()| Decision::Done { index });
+        }
         let Some((_, takeover)) = catalog.takeover().filter(|(one, _)| *one == id) else {
             let reason = format!("change {id} is not a takeover in progress");
             return Ok(refused("unknown_change", reason));
         };
         takeover.debug_check();
-        let is_known = |fence| takeover.fence == Some(fence);
-        match request.step {
+        self.advance_takeover(index, (id, takeover), request.step, world)
+    }
+
+    fn advance_takeover(
+        &mut self,
+        index: Index,
+        (id, takeover): (ChangeId, &Takeover),
+        step: TakeoverStep,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let (catalog, is_known) = (self.catalog.clone(), |fence| takeover.fence == Some(fence));
+        let may_carry = takeover.fence.is_some() && catalog.precopied(id).is_none_or(|it| it.is_scanned());
+        match step {
+            TakeoverStep::Precopy { after, page } if catalog.precopy_cursor(id, takeover).as_ref() == Some(&after) => {
+                if let Err(reason) = self.apply_precopy((id, takeover), after, *page, world)? {
+                    return Ok(refused("takeover_invalid", reason));
+                }
+            }
             // Another cluster may have taken over from this one since the plan was made.
             TakeoverStep::Fenced { fence }
                 if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
@@ -224,7 +244,7 @@ impl Machine {
                 after,
                 rows,
                 all,
-            } if takeover.fence.is_some() && !takeover.has_client_state && is_next_page(takeover, &after) => {
+            } if may_carry && !takeover.has_client_state && is_next_page(takeover, &after) => {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
@@ -248,10 +268,7 @@ impl Machine {
                     takeover.giving_up.get_or_insert(reason);
                 }
             }
-            TakeoverStep::Fenced { .. }
-            | TakeoverStep::Carry { .. }
-            | TakeoverStep::Open { .. }
-            | TakeoverStep::Fail { .. } => {
+            _ => {
                 let reason = format!(
                     "the step for takeover {id} is stale: the takeover has changed since the step was proposed"
                 );
@@ -303,6 +320,9 @@ impl Machine {
             (takeover.decided, takeover.cleared) = (true, cleared);
         }
         if cleared && self.activate_staged(takeover, world)? {
+            if self.catalog.precopied(id).is_some() {
+                self.release_precopy(world)?;
+            }
             self.open(id, takeover, forced, index);
         }
         Ok(())

@@ -112,10 +112,13 @@ impl Catalog {
     }
 
     /// Returns the applications that are being migrated as a whole, each with its change. They accept no commands on
-    /// this cluster until the migration ends.
+    /// this cluster until the migration ends, and until the timers of an aborted takeover are deleted.
     pub(crate) fn importing_applications(&self) -> impl Iterator<Item = (&str, ChangeId)> {
         let whole = self.migrations().filter(|(.., migration)| migration.plan.whole);
-        whole.map(|(id, _, migration)| (migration.plan.application.as_str(), id))
+        let provisional = self.precopy.iter().filter(|it| it.is_provisional);
+        whole
+            .map(|(id, _, migration)| (migration.plan.application.as_str(), id))
+            .chain(provisional.flat_map(|it| it.cursor.applications.iter().map(|name| (name.as_str(), it.change))))
     }
 
     /// Returns whether this cluster is serving client requests.

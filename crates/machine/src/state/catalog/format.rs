@@ -115,6 +115,7 @@ const PARTS: &[Part] = &[
     contract_field!(steps),
     field!(steps),
     field!(renames),
+    field!(precopy),
 ];
 
 /// The number of leading parts that are stored even if they are empty.

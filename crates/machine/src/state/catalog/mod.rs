@@ -97,6 +97,8 @@ pub struct Catalog {
     pub remainders: Section<BTreeMap<String, Vec<Store>>>,
     /// The moves of finalized and reverted versions, by application.
     pub recorded_moves: Section<BTreeMap<String, Vec<RecordedMove>>>,
+    /// The timers and sessions that a takeover has copied before its fence.
+    pub precopy: Section<Option<crate::migration::model::precopy::Precopy>>,
     /// The tables that running changes rename, by application.
     pub renames: Section<BTreeMap<String, Vec<crate::Rename>>>,
     /// The applied and the running steps, by application.

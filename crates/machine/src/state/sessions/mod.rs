@@ -246,6 +246,11 @@ impl Sessions {
 }
 
 impl Session {
+    /// Returns whether the session has existed unchanged since before `time`.
+    pub(crate) fn is_unused_since(&self, time: TimeMs) -> bool {
+        self.used < time
+    }
+
     /// Returns whether a request with this sequence number would be applied.
     fn is_new(&self, sequence: Sequence) -> bool {
         sequence >= self.floor && self.replies.get(sequence).is_none()

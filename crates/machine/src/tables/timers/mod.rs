@@ -5,6 +5,7 @@
 //! sees its timers as the table [`TIMERS`]. Row expiries are stored as timers too, but they delete a row instead of
 //! running a command.
 
+mod copies;
 mod expiries;
 mod failed;
 mod holds;
@@ -21,6 +22,7 @@ use crate::state::machine::{Machine, World};
 use crate::{Feature, Outcome, Request, Row, Stop, TableId, TimeMs};
 use queue::{due, due_of_applications};
 
+pub(crate) use copies::scan_timers;
 pub(crate) use expiries::list_expiries;
 pub use failed::FAILED_TIMERS;
 pub(crate) use failed::{has_failed, list_failed, with_failure};
@@ -34,10 +36,10 @@ fn application_of(owner: &str) -> (&str, Option<TableId>) {
 }
 
 impl Machine {
-    /// Returns the due time of the next timer.
+    /// Returns the time at which the leader should next run timers.
     #[must_use]
     pub fn timer_next(&self) -> Option<TimeMs> {
-        self.timer_next
+        self.timer_next.filter(|_| !self.catalog.has_only_copied_timers())
     }
 
     /// Returns the commands that the last control entry ran for timers, calls or Kafka clients, with their outcomes.
@@ -86,9 +88,15 @@ impl Machine {
         Ok(deleted)
     }
 
-    /// Deletes up to `count` timers of any application, excluding row expiries. Returns the number deleted.
+    /// Deletes up to `count` timers of any application, excluding row expiries and pre-copied timers. Returns the number deleted.
     pub(crate) fn forget_timers(&mut self, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
-        let own: Vec<Vec<u8>> = self.catalog.applications.keys().map(|name| key_of(name, b"")).collect();
+        let own: Vec<Vec<u8>> = self
+            .catalog
+            .applications
+            .keys()
+            .filter(|name| !self.catalog.has_precopied_timers(name))
+            .map(|name| key_of(name, b""))
+            .collect();
         self.delete_timers_by_prefix(&own, count, world)
     }
 

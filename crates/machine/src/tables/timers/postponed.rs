@@ -11,7 +11,7 @@ use crate::{Feature, Stop, TimeMs, limits};
 
 /// Key prefix of the markers. It is followed by the application, a zero byte and the timer's key. The value is the
 /// postponed time.
-const POSTPONED: u8 = 8;
+pub(super) const POSTPONED: u8 = 8;
 
 impl Machine {
     /// Records that an application's timer was postponed until `due`.

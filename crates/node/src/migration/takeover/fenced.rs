@@ -17,6 +17,7 @@ use machine::{Catalog, ChangeId, ClientStatePage, Index, Takeover, TakeoverStep}
 use tracing::debug;
 
 use super::assessment::Assessment;
+use super::precopy::Progress;
 use super::streams::{self, StreamEnd};
 use super::{Attempt, StepError, StepOutcome, TakeoverDriver, repair_error, request};
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_PAUSE};
@@ -143,6 +144,12 @@ impl TakeoverDriver {
         if takeover.has_client_state {
             return Ok(());
         }
+        while self.precopy(id, source).await? != Progress::Current {
+            if has_resumed(source).await {
+                return Err(StepError::Lifted(expired_hold(catalog, takeover)));
+            }
+        }
+        let catalog = &*self.watch.catalog();
         let mut after = takeover.last.clone();
         let mut page = self.read_client_state(catalog, takeover, source, &after).await?;
         while page.more {
@@ -170,7 +177,9 @@ impl TakeoverDriver {
         source: &Admin,
         after: &Bytes,
     ) -> Result<ClientStatePage, StepError> {
-        let mut page = ClientStatePage::from_bytes(&source.client_state_page(after).await?).map_err(|error| {
+        let copied = catalog.takeover().and_then(|(id, _)| catalog.precopied(id));
+        let request = copied.map_or_else(|| after.to_vec(), |it| it.rest_request(after));
+        let mut page = ClientStatePage::from_bytes(&source.client_state_page(&request).await?).map_err(|error| {
             StepError::Refused(format!("cannot decode the client state that the source sent: {error}"))
         })?;
         super::client_state::add_optional_state(catalog, source, after, &mut page).await?;

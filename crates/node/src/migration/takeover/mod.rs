@@ -6,6 +6,7 @@ pub(crate) mod assessment;
 mod client_state;
 mod expiry;
 mod fenced;
+mod precopy;
 mod revocations;
 mod streams;
 
@@ -23,6 +24,7 @@ use machine::{
 use tracing::{debug, info, warn};
 
 use self::assessment::Assessment;
+use self::precopy::Progress;
 use super::copy::Lags;
 use super::remote::{RemoteClusters, observer};
 use crate::background::StateWatch;
@@ -54,6 +56,8 @@ struct Attempt {
     id: ChangeId,
     started: Instant,
     stalled_since: Option<Instant>,
+    /// The last timer that any scan has reached. Only progress beyond it restarts the time limit.
+    scanned: Option<bytes::Bytes>,
     /// A client for the source cluster, which remembers the node that responds.
     source: Option<Admin>,
     /// Time of the last check of the source's inventory, or that it is still fenced.
@@ -83,6 +87,7 @@ impl TakeoverDriver {
         let mut announced = Vec::new();
         while self.watch.changed().await {
             loop {
+                self.clean_precopy().await;
                 let catalog = self.watch.catalog();
                 let takeover = catalog.takeover();
                 let Some((id, takeover)) = takeover.filter(|_| !self.watch.is_stopping()) else {
@@ -195,13 +200,21 @@ impl TakeoverDriver {
             let repaired = self.repair_expiries(assessment, source).await;
             attempt.outdated = Some(repaired.map_err(repair_error)?);
         }
-        let now = self.watch.now();
+        let (progress, now) = (self.precopy(id, source).await?, self.watch.now());
+        if let Progress::Scanning(key) = &progress
+            && *key > attempt.scanned
+        {
+            (attempt.started, attempt.scanned) = (now, key.clone());
+        }
         let waited = now - attempt.started;
+        if progress != Progress::Current && waited <= TAKEOVER_WAIT_MAX {
+            return Ok(());
+        }
         let lags = catalog.migrations_from(takeover.plan.cluster);
         let mut lags = lags.map(|(id, _, migration)| self.lags.of(id, migration, now).unwrap_or(Duration::MAX));
         // A source with continuous writes may never be fully caught up, so the permitted lag grows over time.
         let allowed = (TAKEOVER_LAG + waited / 10).min(Duration::from_millis(takeover.plan.hold_ms) / 2);
-        if lags.any(|lag| lag > allowed) {
+        if progress != Progress::Current || lags.any(|lag| lag > allowed) {
             if waited > TAKEOVER_WAIT_MAX {
                 let reason = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
                  switch when the load is lower";

@@ -9,6 +9,7 @@ mod layouts;
 mod moved_schemas;
 mod moves;
 mod parts;
+mod precopy;
 mod property;
 mod relinking;
 mod rescans;

@@ -143,6 +143,16 @@ pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateErr
 /// Key prefix of failure records. The application's name, a zero byte and the timer's key follow.
 const FAILURES: u8 = 2;
 
+/// Returns the application of a timer's row or failure record. Returns `None` for a row expiry, and for any other key.
+pub(crate) fn application_in(key: &[u8]) -> Option<&str> {
+    let [BY_KEY | FAILURES, rest @ ..] = key else {
+        return None;
+    };
+    std::str::from_utf8(rest.split(|byte| *byte == 0).next()?)
+        .ok()
+        .filter(|it| !it.contains('/'))
+}
+
 /// Returns the key of the failure record of the timer that is stored under `by_key`.
 pub(crate) fn failure_key(by_key: &[u8]) -> Vec<u8> {
     [&[FAILURES], by_key.get(1..).unwrap_or_default()].concat()

@@ -1,0 +1,252 @@
+//! Timers and sessions that a takeover copies while the source serves.
+
+use super::*;
+use crate::apply::tests::migration_fixtures as fixtures;
+use crate::migration::model::journal::{ControlJournal, JournalStep};
+use crate::migration::model::precopy;
+use crate::migration::model::replication::{Replicate, ReplicationOptions};
+use crate::tables::model::timers::TIMER_TABLE;
+
+struct Cutover {
+    source: Shop,
+    target: Shop,
+    change: ChangeId,
+}
+
+/// Returns the write of a timer whose command stores the timer's key as a row.
+fn timer(key: impl ToString, at_ms: u64) -> Value {
+    let key = key.to_string();
+    json!(["/timers", key, {"at_ms": at_ms, "command": "put", "payload": [["fired", key, 1]]}])
+}
+
+/// Returns the timers, their time index and their failure records.
+fn timers(shop: &Shop) -> Vec<(&Vec<u8>, &Row)> {
+    let rows = shop
+        .run
+        .rows
+        .rows
+        .iter()
+        .filter(|((table, key), _)| *table == TIMER_TABLE && key[0] <= 2);
+    rows.map(|((_, key), row)| (key, row)).collect()
+}
+
+impl Cutover {
+    /// Plans a takeover from a source with three pages of timers. `own` has the target's earlier writes.
+    fn new(own: Value) -> Cutover {
+        let [mut source, mut target] = [8, 7].map(|id| {
+            let mut shop = super::moves::shop(&["fired"]);
+            (shop.run, shop.version) = (Run::of(ClusterId(id), LEVEL_MAX), 0);
+            shop.upgrade(&Layout::new(&[table("fired", 1, &[])], &[]));
+            shop
+        });
+        source.write((1000..6000).map(|key| timer(key, 900_000)).collect());
+        target.write(own);
+        let step = JournalStep::AddReader { cluster: ClusterId(7) };
+        source.run.control(Body::ControlJournal(ControlJournal {
+            application: "notes".into(),
+            step,
+        }));
+        let plan = PlanMigration {
+            whole: true,
+            ..fixtures::plan(vec![fixtures::table("fired", "fired")])
+        };
+        let options = ReplicationOptions::default();
+        let migration = fixtures::planned(target.run.control(Body::Replicate(Replicate::Plan {
+            plan,
+            options,
+            mapping: Default::default(),
+        })));
+        target
+            .run
+            .machine
+            .catalog_mut()
+            .changes
+            .get_mut(&migration)
+            .unwrap()
+            .stage = Stage::Ready;
+        let plan = PlanTakeover {
+            from: vec!["source:1".into()],
+            cluster: ClusterId(8),
+            hold_ms: 5000,
+            excluded: vec![],
+        };
+        let change = fixtures::planned(target.run.control(Body::PlanTakeover(plan)));
+        Cutover { source, target, change }
+    }
+
+    fn try_step(&mut self, step: TakeoverStep) -> Decision {
+        self.target.run.control(Body::StepTakeover(StepTakeover {
+            change: self.change,
+            step,
+        }))
+    }
+
+    #[track_caller]
+    fn step(&mut self, step: TakeoverStep) {
+        let decision = self.try_step(step);
+        assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
+    }
+
+    fn read(&self, request: &[u8]) -> Vec<ClientStateRow> {
+        self.source
+            .run
+            .machine
+            .export_client_state(request, &self.source.run.rows)
+            .unwrap()
+            .0
+    }
+
+    fn next_page(&self) -> Option<TakeoverStep> {
+        let after = self
+            .target
+            .catalog()
+            .precopy_cursor(self.change, self.target.catalog().takeover()?.1)
+            .unwrap();
+        let page = Box::<precopy::Page>::from_bytes(&self.read(&after.page_request())[0].value).unwrap();
+        (!page.confirms(&after)).then_some(TakeoverStep::Precopy { after, page })
+    }
+
+    fn catch_up(&mut self) {
+        while let Some(page) = self.next_page() {
+            self.step(page);
+        }
+    }
+
+    /// Completes the takeover with one page and one activation. Returns the number of rows in that page.
+    fn open(&mut self) -> usize {
+        let (fence, after) = (self.source.run.machine.applied(), Bytes::new());
+        self.step(TakeoverStep::Fenced { fence });
+        self.catch_up();
+        let rows = self.read(
+            &self
+                .target
+                .catalog()
+                .precopied(self.change)
+                .unwrap()
+                .rest_request(&after),
+        );
+        let count = rows.len();
+        self.step(TakeoverStep::Carry {
+            time: self.source.run.machine.time(),
+            predecessors: BTreeSet::new(),
+            after,
+            rows,
+            all: true,
+        });
+        self.step(TakeoverStep::Open { fence, forced: false });
+        assert!(self.target.catalog().takeover().is_none());
+        self.clean();
+        count
+    }
+
+    fn clean(&mut self) {
+        while self.target.catalog().precopy_to_clean().is_some() {
+            self.step(TakeoverStep::Clean);
+        }
+        assert_eq!(self.target.run.machine.digest().rows, self.target.run.summed());
+    }
+}
+
+#[test]
+fn copy_follows_changes_and_restarts() {
+    for restarts in [false, true] {
+        let mut it = Cutover::new(json!([]));
+        it.step(it.next_page().unwrap());
+        it.source.write(json!([
+            timer(1000, 5000),
+            timer(5999, 800_000),
+            ["/timers", "1001", null],
+            timer(0, 700_000)
+        ]));
+        it.catch_up();
+        it.source.run_timers(5000);
+        it.source.write(
+            (2000..5000)
+                .map(|key| json!(["/timers", key.to_string(), null]))
+                .collect(),
+        );
+        if restarts {
+            it.source.run.machine.tracking.timers = Default::default();
+        }
+        assert_eq!(it.open(), 1);
+        assert!(timers(&it.target) == timers(&it.source));
+    }
+}
+
+#[test]
+fn copies_run_only_after_the_takeover() {
+    for succeeds in [false, true] {
+        let mut it = Cutover::new(json!([timer("own", 5000)]));
+        it.source.write(json!([timer("copied", 5000)]));
+        it.catch_up();
+        it.target.run.time = 6000;
+        it.target.apply(Body::RunTimers(RunTimers { due: TimeMs(6000) }));
+        assert_eq!(it.target.rows("fired"), json!({}));
+        if succeeds {
+            it.open();
+        } else {
+            for change in [it.change, ChangeId(it.change.0 - 1)] {
+                assert_eq!(it.target.run.step(change, Step::Abort), "done");
+            }
+            it.target.apply(Body::RunTimers(RunTimers { due: TimeMs(6000) }));
+            it.clean();
+        }
+        it.target.run_timers(7000);
+        assert_eq!(
+            it.target.rows("fired"),
+            if succeeds {
+                json!({"own": 1, "copied": 1})
+            } else {
+                json!({"own": 1})
+            }
+        );
+        assert_eq!(timers(&it.target).is_empty(), !succeeds);
+    }
+}
+
+#[test]
+fn many_own_timers_are_left_alone() {
+    let mut it = Cutover::new((0..101).map(|key| timer(key, 900_000)).collect());
+    it.catch_up();
+    assert_eq!(timers(&it.target).len(), 2 * 101);
+    assert!(
+        it.target
+            .catalog()
+            .precopied(it.change)
+            .unwrap()
+            .applications
+            .is_empty()
+    );
+}
+
+#[test]
+fn differing_copy_fails_the_takeover() {
+    let mut it = Cutover::new(json!([]));
+    it.catch_up();
+    it.source.write(json!([timer(1000, 800_000)]));
+    it.source.run.machine.tracking.timers.changes.clear();
+    it.source.write(json!([timer(1000, 700_000)]));
+    for _ in 0..2 {
+        assert_rejected(&it.try_step(it.next_page().unwrap()), "takeover_invalid", "timer");
+    }
+}
+
+#[test]
+fn only_current_sessions_are_activated() {
+    let mut it = Cutover::new(json!([]));
+    for (id, used) in [(1, 0), (2, 500), (3, 500)] {
+        it.source.run.machine.sessions.open(SessionId(id), None, TimeMs(used));
+    }
+    it.catch_up();
+    // This replaces session 3, and evicts session 1.
+    it.source.run.machine.sessions.open(
+        SessionId(3),
+        Some("ada".into()),
+        TimeMs(crate::limits::SESSION_IDLE_MS_MAX + 1),
+    );
+    assert_eq!(it.open(), 2);
+    assert_eq!(
+        [1, 2, 3].map(|id| it.target.run.machine.sessions.has(SessionId(id))),
+        [false, true, true]
+    );
+}

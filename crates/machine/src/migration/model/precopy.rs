@@ -1,0 +1,175 @@
+//! The pre-copy of a takeover, which transfers timers and sessions while the source still serves (docs/adr/0041).
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::log::codec::{Codec, Error, Reader};
+use crate::tables::model::timers::BY_KEY;
+use crate::{ChangeId, Index, SessionId, TimeMs, record};
+
+/// The first byte of a cursor for client state that requests a [`Page`]. A released source responds with no rows.
+pub(crate) const PAGE_REQUEST: u8 = 0xf0;
+/// The first byte of a cursor that requests the client state without the pre-copied part.
+pub(crate) const REST_REQUEST: u8 = 0xf1;
+/// The size of the timer changes that a node retains.
+const RECENT_BYTES_MAX: usize = 32 << 20;
+
+/// The target's record of a pre-copy. It outlasts its takeover until the leftover rows are deleted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Precopy {
+    pub change: ChangeId,
+    pub cursor: Cursor,
+    /// Whether the copied timers must not run, and must be deleted unless the takeover succeeds.
+    pub(crate) is_provisional: bool,
+}
+record!(Precopy {
+    change,
+    cursor,
+    is_provisional
+});
+
+/// The part of the source's state that the target has.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Cursor {
+    /// The applications whose timers are copied.
+    pub(crate) applications: BTreeSet<String>,
+    /// The source's history, in which the positions and times are valid.
+    pub(crate) history: Option<u64>,
+    /// The position of the next timer change.
+    pub(crate) next: Position,
+    /// The last scanned key of the timer table, or `None` after the scan.
+    pub timers: Option<Bytes>,
+    /// The next session to copy, or `None` after the last one.
+    pub(crate) sessions: Option<SessionId>,
+    /// The source's log time at the first page of sessions. The copy of a session that was last used earlier is current.
+    pub(crate) sessions_since: Option<TimeMs>,
+}
+record!(Cursor {
+    applications,
+    history,
+    next,
+    timers,
+    sessions,
+    sessions_since
+});
+
+/// An entry of the source's log, and the number of one of its timer changes.
+pub(crate) type Position = (Index, u64);
+
+impl Cursor {
+    /// Returns whether only later changes remain to be copied.
+    #[must_use]
+    pub fn is_scanned(&self) -> bool {
+        self.history.is_some() && self.timers.is_none() && self.sessions.is_none()
+    }
+
+    /// Returns the key with which the source's client state yields the next [`Page`], as its only row.
+    #[must_use]
+    pub fn page_request(&self) -> Vec<u8> {
+        [vec![PAGE_REQUEST], self.to_bytes()].concat()
+    }
+
+    /// Returns the key with which the source yields its client state after `after`, without the pre-copied part.
+    #[must_use]
+    pub fn rest_request(&self, after: &Bytes) -> Vec<u8> {
+        [vec![REST_REQUEST], (self.clone(), after.clone()).to_bytes()].concat()
+    }
+}
+
+/// A change of an application's timer, or of its failure record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TimerChange {
+    pub key: Bytes,
+    /// The [`timer_hash`] of the replaced row, with which the target verifies its copy.
+    pub before: Option<u64>,
+    pub after: Option<Bytes>,
+}
+record!(TimerChange { key, before, after });
+
+impl TimerChange {
+    pub fn size(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.after.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// Omits a timer's due time, because the target may postpone its copy.
+pub(crate) fn timer_hash(key: &[u8], row: &[u8]) -> u64 {
+    xxh3_64(
+        row.get(
+            if key.first() == Some(&BY_KEY) {
+                size_of::<TimeMs>()
+            } else {
+                0
+            }..,
+        )
+        .unwrap_or_default(),
+    )
+}
+
+/// The next part of a pre-copy. The source reads it at one index.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Page {
+    /// The changes to timers that the scan has passed.
+    pub(crate) changes: Vec<TimerChange>,
+    /// The key after which `timers` continues the scan, if it does.
+    pub(crate) scan_start: Option<Bytes>,
+    pub(crate) timers: Vec<(Bytes, Bytes)>,
+    pub(crate) sessions: Vec<(SessionId, Bytes)>,
+    pub(crate) cursor: Cursor,
+    /// Whether the page includes the source's latest change.
+    pub is_current: bool,
+}
+record!(Page {
+    changes,
+    scan_start,
+    timers,
+    sessions,
+    cursor,
+    is_current
+});
+
+impl Codec for Box<Page> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        Page::encode(self, out);
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Page::decode(reader).map(Box::new)
+    }
+}
+
+impl Page {
+    /// Returns whether a copy that has reached `cursor` is complete without this page.
+    #[must_use]
+    pub fn confirms(&self, cursor: &Cursor) -> bool {
+        cursor.is_scanned() && self.is_current && self.changes.is_empty() && self.scan_start.is_none()
+    }
+}
+
+/// A node's latest timer changes, which it records while an application has a journal. They are not replicated state. If
+/// they do not reach back to a target's cursor, that target scans again.
+#[derive(Debug, Default)]
+pub(crate) struct RecentTimers {
+    /// The position from which the changes are complete.
+    pub start: Option<Position>,
+    pub changes: VecDeque<(Position, TimerChange)>,
+    bytes: usize,
+}
+
+impl RecentTimers {
+    pub fn record(&mut self, index: Index, changes: Vec<TimerChange>) {
+        self.start.get_or_insert((index, 0));
+        for (change, number) in changes.into_iter().zip(0..) {
+            self.bytes += change.size();
+            self.changes.push_back(((index, number), change));
+        }
+        while self.bytes > RECENT_BYTES_MAX
+            && let Some(((index, number), change)) = self.changes.pop_front()
+        {
+            self.bytes -= change.size();
+            self.start = Some((index, number + 1));
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! The target's side of a pre-copy (docs/adr/0041).
+
+mod source;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::index_offset::FIRST_KEY;
+use crate::command::run::replace_row;
+use crate::migration::model::precopy::{Cursor, Page, Precopy, timer_hash};
+use crate::state::machine::{Machine, World};
+use crate::state::system::ReservedTable;
+use crate::tables::model::timers::{TIMER_TABLE, application_in, failure_key, next_due};
+use crate::tables::timers::scan_timers;
+use crate::{Catalog, ChangeId, Feature, Row, SessionId, Stop, TableId, Takeover, limits};
+
+/// The table of the copied sessions, by id.
+const SESSION_TABLE: TableId = ReservedTable::Precopy.id();
+
+// These values determine replicated state. Changing one requires a new level.
+const PAGE_ROWS_MAX: usize = 2048;
+/// The number of applications whose timers are pre-copied. A request has their names in its URL.
+const APPLICATIONS_MAX: usize = 32;
+/// The number of an application's own timers in the target above which the source's are copied after the fence.
+const OWN_TIMERS_MAX: usize = 100;
+
+impl Catalog {
+    /// Returns the cursor of a takeover's pre-copy, if it has begun one.
+    #[must_use]
+    pub fn precopied(&self, change: ChangeId) -> Option<&Cursor> {
+        self.precopy
+            .as_ref()
+            .filter(|it| it.change == change)
+            .map(|it| &it.cursor)
+    }
+
+    /// Returns the cursor with which a takeover can begin or continue its pre-copy.
+    #[must_use]
+    pub fn precopy_cursor(&self, change: ChangeId, takeover: &Takeover) -> Option<Cursor> {
+        let has_ended = takeover.has_client_state
+            || takeover.decided
+            || takeover.giving_up.is_some()
+            || &takeover.last[..] > FIRST_KEY;
+        if self.precopy.is_some() || takeover.fence.is_some() || !self.has(Feature::Precopy) {
+            return self.precopied(change).filter(|_| !has_ended).cloned();
+        }
+        // Nothing may set the timers of these applications here. The host itself sets those of collections.
+        let migrations = self.migrations_from(takeover.plan.cluster).filter(|(id, _, it)| {
+            let is_idle =
+                it.plan.whole || takeover.is_reverse() && it.plan.tables.iter().all(|table| table.command.is_empty());
+            is_idle && self.replications.contains_key(id) && !self.is_builtin_documents(&it.plan.application)
+        });
+        let applications = migrations
+            .map(|(.., it)| it.plan.application.clone())
+            .take(APPLICATIONS_MAX)
+            .collect();
+        Some(Cursor {
+            applications,
+            ..Cursor::default()
+        })
+    }
+
+    /// Returns the ended takeover whose pre-copy has left rows.
+    #[must_use]
+    pub fn precopy_to_clean(&self) -> Option<ChangeId> {
+        Some(self.precopy.as_ref()?.change).filter(|it| self.takeover().is_none_or(|(id, _)| id != *it))
+    }
+}
+
+impl Machine {
+    /// Applies a page that continues at the cursor `after`. The inner error is the reason why the takeover must fail.
+    pub(super) fn apply_precopy(
+        &mut self,
+        (change, takeover): (ChangeId, &Takeover),
+        after: Cursor,
+        page: Page,
+        world: &mut World<'_>,
+    ) -> Result<Result<(), String>, Stop> {
+        let (mut cursor, is_provisional) = (
+            Cursor {
+                applications: BTreeSet::new(),
+                ..page.cursor
+            },
+            !takeover.is_reverse(),
+        );
+        for name in after.applications {
+            if self.catalog.precopy.is_some()
+                || !is_provisional
+                || self.set_timers_aside(&name, OWN_TIMERS_MAX, world)?
+            {
+                cursor.applications.insert(name);
+            }
+        }
+        let is_copied = |key: &Bytes| {
+            key.len() <= 2 * limits::KEY_BYTES_MAX
+                && application_in(key).is_some_and(|it| cursor.applications.contains(it))
+        };
+        // Nothing is written before the check, so a later leader finds the same difference.
+        let mut changed = BTreeMap::new();
+        for change in page.changes.iter().filter(|it| is_copied(&it.key)) {
+            let before = match changed.insert(&change.key, change.after.clone()) {
+                Some(earlier) => earlier,
+                None => world.txn.get(TIMER_TABLE, &change.key)?.map(|it| it.document),
+            };
+            if before.map(|it| timer_hash(&change.key, &it)) != change.before {
+                let name = application_in(&change.key).unwrap_or_default();
+                return Ok(Err(format!(
+                    "a copied timer of {name} has changed in this cluster: start the takeover again"
+                )));
+            }
+        }
+        for (key, row) in changed {
+            self.copy_timer_row(key, row.as_ref(), world)?;
+        }
+        if let Some(start) = page.scan_start {
+            let rows = page.timers.into_iter().filter(|(key, _)| is_copied(key)).collect();
+            cursor.timers = self.replace_timers(
+                &cursor,
+                &start[..start.len().min(2 * limits::KEY_BYTES_MAX)],
+                rows,
+                world,
+            )?;
+        }
+        for (id, session) in page.sessions {
+            replace_row(
+                &mut self.position.digest,
+                world.txn,
+                SESSION_TABLE,
+                &id.0.to_be_bytes(),
+                Some(Row::system(session)),
+            )?;
+        }
+        self.timer_next = next_due(&*world.txn)?;
+        *self.catalog_mut().precopy = Some(Precopy {
+            change,
+            cursor,
+            is_provisional,
+        });
+        Ok(Ok(()))
+    }
+
+    /// Makes the timers after `start` and up to the cursor equal to `rows`. Returns the key that it has reached, which is an
+    /// earlier one if there is too much to delete.
+    fn replace_timers(
+        &mut self,
+        cursor: &Cursor,
+        start: &[u8],
+        mut rows: BTreeMap<Bytes, Bytes>,
+        world: &mut World<'_>,
+    ) -> Result<Option<Bytes>, Stop> {
+        let (mut end, mut outdated, mut replaced) = (cursor.timers.clone(), Vec::new(), Vec::new());
+        scan_timers(&*world.txn, &cursor.applications, start, &mut |key, row| {
+            if end.as_ref().is_some_and(|end| key > &end[..]) {
+                return false;
+            }
+            match rows.get(key) {
+                Some(copy) if copy == row => drop(rows.remove(key)),
+                Some(_) => replaced.push(Bytes::copy_from_slice(key)),
+                None => outdated.push(Bytes::copy_from_slice(key)),
+            }
+            if outdated.len() == PAGE_ROWS_MAX {
+                end = outdated.last().cloned();
+            }
+            true
+        })?;
+        for key in outdated
+            .iter()
+            .chain(&replaced)
+            .filter(|key| end.as_ref().is_some_and(|end| failure_key(key)[..] > end[..]))
+        {
+            self.forget_failure(key, world)?;
+        }
+        for key in outdated {
+            self.copy_timer_row(&key, None, world)?;
+        }
+        for (key, row) in rows
+            .iter()
+            .filter(|(key, _)| end.as_ref().is_none_or(|end| *key <= end))
+        {
+            self.copy_timer_row(key, Some(row), world)?;
+        }
+        Ok(end)
+    }
+
+    /// Activates the copies of the sessions that the source has listed as unchanged.
+    pub(super) fn adopt_precopied_sessions(
+        &mut self,
+        ids: &BTreeSet<SessionId>,
+        world: &World<'_>,
+    ) -> Result<(), Stop> {
+        Ok(world.txn.scan(SESSION_TABLE, &[], None, false, &mut |key, row| {
+            if key
+                .try_into()
+                .is_ok_and(|id| ids.contains(&SessionId(u64::from_be_bytes(id))))
+            {
+                self.adopt_session(key, &row.document);
+            }
+            true
+        })?)
+    }
+
+    /// Lets the applications run the timers that they have now.
+    pub(super) fn release_precopy(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+        let Some(copy) = self.catalog_mut().precopy.as_mut() else {
+            return Ok(());
+        };
+        copy.is_provisional = false;
+        let applications = std::mem::take(&mut copy.cursor.applications);
+        self.release_copied_timers(&applications, world)
+    }
+
+    /// Deletes a batch of the timers of an aborted takeover, or else of the copies of sessions.
+    pub(super) fn clean_precopy(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+        if let Some(mut copy) = Option::clone(&self.catalog.precopy).filter(|it| it.is_provisional) {
+            // A cursor without a history is that of the deletion, which avoids scanning the deleted rows again.
+            let (history, reached) = (copy.cursor.history.take(), copy.cursor.timers.take());
+            let start = reached.filter(|_| history.is_none()).unwrap_or_default();
+            copy.cursor.timers = self.replace_timers(&copy.cursor, &start, BTreeMap::new(), world)?;
+            if copy.cursor.timers.is_some() {
+                self.timer_next = next_due(&*world.txn)?;
+                *self.catalog_mut().precopy = Some(copy);
+                return Ok(());
+            }
+        }
+        self.release_precopy(world)?;
+        if self.delete_rows(SESSION_TABLE, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
+            *self.catalog_mut().precopy = None;
+        }
+        Ok(())
+    }
+}

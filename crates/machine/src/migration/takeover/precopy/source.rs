@@ -1,0 +1,91 @@
+//! The source's side of a pre-copy. It only reads, and any node can serve it.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::PAGE_ROWS_MAX;
+use crate::migration::model::precopy::{Cursor, Page};
+use crate::state::machine::Machine;
+use crate::tables::model::timers::application_in;
+use crate::tables::timers::scan_timers;
+use crate::{SessionId, StateError, StateRead, limits};
+
+/// The size of a page so far.
+#[derive(Default)]
+struct Size {
+    rows: usize,
+    bytes: usize,
+}
+
+impl Size {
+    /// Counts a row, unless the page is full.
+    fn admits(&mut self, bytes: usize) -> bool {
+        let has_room = self.rows < PAGE_ROWS_MAX && self.bytes < limits::CLIENT_STATE_PAGE_BYTES;
+        (self.rows, self.bytes) = (self.rows + 1, self.bytes + bytes);
+        has_room
+    }
+}
+
+impl Machine {
+    /// Returns the changes since `cursor`. If they all fit, the page continues the scan of the timers and then of the sessions.
+    pub(in crate::migration::takeover) fn precopy_page(
+        &self,
+        cursor: Cursor,
+        state: &dyn StateRead,
+    ) -> Result<Page, StateError> {
+        let (recent, end) = (&self.tracking.timers, (self.applied().next(), 0));
+        let (mut page, size, history) = (
+            Page {
+                cursor,
+                ..Page::default()
+            },
+            &mut Size::default(),
+            self.catalog.history().map(|it| it.0),
+        );
+        let cursor = &mut page.cursor;
+        let is_covered = cursor.applications.is_empty() || recent.start.unwrap_or(end) <= cursor.next;
+        if cursor.history != history || !is_covered {
+            (cursor.next, cursor.timers) = (end, Some(Bytes::new()));
+        }
+        if cursor.history != history {
+            (cursor.history, cursor.sessions, cursor.sessions_since) = (history, Some(SessionId(0)), None);
+        }
+        for (position, change) in recent
+            .changes
+            .range(recent.changes.partition_point(|(it, _)| *it < cursor.next)..)
+        {
+            let is_copied = application_in(&change.key).is_some_and(|it| cursor.applications.contains(it));
+            if is_copied && cursor.timers.as_ref().is_none_or(|last| change.key <= *last) {
+                if !size.admits(change.size()) {
+                    cursor.next = *position;
+                    return Ok(page);
+                }
+                page.changes.push(change.clone());
+            }
+        }
+        (cursor.next, page.is_current, page.scan_start) = (end, true, cursor.timers.take());
+        if let Some(start) = &page.scan_start {
+            scan_timers(state, &cursor.applications, start, &mut |key, row| {
+                if size.admits(key.len() + row.len()) {
+                    page.timers.push((Bytes::copy_from_slice(key), row.clone()));
+                } else {
+                    cursor.timers = Some(page.timers.last().map_or(start, |(key, _)| key).clone());
+                }
+                cursor.timers.is_none()
+            })?;
+        }
+        if let Some(first) = cursor.sessions.take_if(|_| cursor.timers.is_none()) {
+            cursor.sessions_since.get_or_insert(self.time());
+            for (id, session) in self.sessions.iter_from(Bound::Included(first)) {
+                let session = session.encode_for_transfer();
+                if !size.admits(session.len()) {
+                    cursor.sessions = Some(id);
+                    break;
+                }
+                page.sessions.push((id, session.into()));
+            }
+        }
+        Ok(page)
+    }
+}

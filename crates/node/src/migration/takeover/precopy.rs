@@ -1,0 +1,69 @@
+//! Copies timers and sessions before the fence, so that only their last changes remain after it.
+
+use bytes::Bytes;
+use client::Admin;
+use machine::log::codec::Codec;
+use machine::migration::model::precopy::Page;
+use machine::{ChangeId, ClientStatePage, TakeoverStep};
+
+use super::{StepError, TakeoverDriver};
+use crate::limits::TAKEOVER_PAUSE;
+
+#[derive(PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The scan has reached this key of the timers, or the sessions.
+    Scanning(Option<Bytes>),
+    /// The source has more changes than fit into a page.
+    Lagging,
+    /// The copy has everything that the source had at the request, or the takeover has no pre-copy.
+    Current,
+}
+
+impl TakeoverDriver {
+    /// Copies one page.
+    pub(super) async fn precopy(&self, id: ChangeId, source: &Admin) -> Result<Progress, StepError> {
+        let catalog = self.watch.catalog();
+        let takeover = catalog
+            .takeover()
+            .filter(|(current, _)| *current == id)
+            .map(|(_, it)| it);
+        let Some((takeover, after)) = takeover.and_then(|it| Some((it, catalog.precopy_cursor(id, it)?))) else {
+            return Ok(Progress::Current);
+        };
+        let invalid = |error| StepError::Refused(format!("cannot decode the timers that the source sent: {error}"));
+        let response =
+            ClientStatePage::from_bytes(&source.client_state_page(&after.page_request()).await?).map_err(invalid)?;
+        let page = match (response.rows.first(), catalog.precopied(id)) {
+            (Some(row), _) => Box::<Page>::from_bytes(&row.value).map_err(invalid)?,
+            (None, None) => return Ok(Progress::Current),
+            (None, Some(_)) => return Err(StepError::Refused("the source no longer serves its timers".to_owned())),
+        };
+        // Before the fence, even an empty page is recorded, so that the cursor stays within the source's recent changes.
+        if takeover.fence.is_some() && page.confirms(&after) {
+            return Ok(Progress::Current);
+        }
+        let is_current = page.is_current;
+        let is_applied = self.try_step(id, TakeoverStep::Precopy { after, page }).await?;
+        // The catalog must show the result of the page.
+        self.reads.fresh().await?;
+        Ok(match self.watch.catalog().precopied(id) {
+            Some(cursor) if is_applied && is_current && cursor.is_scanned() => Progress::Current,
+            Some(cursor) if is_applied && is_current => Progress::Scanning(cursor.timers.clone()),
+            Some(_) | None => Progress::Lagging,
+        })
+    }
+
+    /// Deletes the rows that the pre-copy of an ended takeover has left.
+    pub(super) async fn clean_precopy(&self) {
+        while let Some(id) = self
+            .watch
+            .catalog()
+            .precopy_to_clean()
+            .filter(|_| !self.watch.is_stopping())
+        {
+            if !self.try_step(id, TakeoverStep::Clean).await.unwrap_or(false) {
+                self.watch.environment.sleep(TAKEOVER_PAUSE).await;
+            }
+        }
+    }
+}
