@@ -111,8 +111,9 @@ class Application:
         body = None if payload is None else wire.encode(payload)
         return _reply(self._cluster.json(Request("POST", path, Retry.ALWAYS, body)), "answer")
 
-    def table(self, name: str) -> Table[Any]:
-        return Table(self._cluster, self._name, name)
+    def table(self, name: str, *, version: int | None = None) -> Table[Any]:
+        """Returns a table. Its gets and scans have the layout of the application version `version`, if it is given."""
+        return Table(self._cluster, self._name, name, version)
 
 
 def _reply(response: dict[str, Any], field: str) -> Any:

@@ -59,15 +59,22 @@ class Cluster:
     def json(self, request: Request, deadline: float | None = None) -> Any:
         return self.call(request, Response.json, deadline)
 
-    def get(self, path: str) -> Any:
-        return self.json(Request("GET", path, Retry.ALWAYS))
+    def get(self, path: str, headers: dict[str, str] | None = None) -> Any:
+        return self.json(Request("GET", path, Retry.ALWAYS, headers=headers or {}))
 
-    def pages(self, path: str, parameters: dict[str, Parameter], field: str, limit: int | None) -> Iterator[Any]:
+    def pages(
+        self,
+        path: str,
+        parameters: dict[str, Parameter],
+        field: str,
+        limit: int | None,
+        headers: dict[str, str] | None = None,
+    ) -> Iterator[Any]:
         """Yields at most `limit` items of a paged route."""
         cursor = None
         while limit is None or limit > 0:
             size = PAGE_ROWS if limit is None else min(limit, PAGE_ROWS)
-            page = self.get(path + wire.query({**parameters, "limit": size, "cursor": cursor}))
+            page = self.get(path + wire.query({**parameters, "limit": size, "cursor": cursor}), headers)
             items = page[field][:limit]
             yield from items
             if not page["more"]:

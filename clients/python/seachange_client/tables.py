@@ -43,9 +43,10 @@ class Change(Generic[T]):
 class Table(Generic[T]):
     """Reads are linearizable, unless `stale` lets a node respond from its local state."""
 
-    def __init__(self, cluster: Cluster, application: str, name: str) -> None:
+    def __init__(self, cluster: Cluster, application: str, name: str, version: int | None = None) -> None:
         self._cluster = cluster
         self._segments = ("apps", application, "tables", name)
+        self._headers = {} if version is None else {"Seachange-App-Version": str(version)}
 
     def get(self, key: str | bytes, *, stale: bool = False) -> T | None:
         """Returns the document, or `None` if the row does not exist."""
@@ -53,7 +54,8 @@ class Table(Generic[T]):
             rows = self._rows(("rows",), wire.only_key(key) | wire.consistency(stale), 1)
             return next((row.document for row in rows), None)
         try:
-            row = self._cluster.get(wire.path(*self._segments, "rows", key) + wire.query(wire.consistency(stale)))
+            path = wire.path(*self._segments, "rows", key) + wire.query(wire.consistency(stale))
+            row = self._cluster.get(path, self._headers)
         except Failed as error:
             if error.code == "row_not_found":
                 return None
@@ -128,7 +130,7 @@ class Table(Generic[T]):
                 self._cluster.json(Request("PUT", path, Retry.NEVER))
 
     def _rows(self, route: tuple[str, ...], parameters: dict[str, Parameter], limit: int | None) -> Iterator[Row[T]]:
-        rows = self._cluster.pages(wire.path(*self._segments, *route), parameters, "rows", limit)
+        rows = self._cluster.pages(wire.path(*self._segments, *route), parameters, "rows", limit, self._headers)
         return (Row(wire.content(row, "key"), wire.content(row, "document")) for row in rows)
 
 

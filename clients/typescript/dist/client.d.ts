@@ -54,5 +54,8 @@ export declare class Application {
     send<T = unknown>(command: string, payload: unknown, { version, key }?: SendOptions): Promise<T>;
     /** Returns the query's result. Throws `Refused` if the application refuses the query. */
     query<T = unknown>(query: string, payload?: unknown, options?: ReadOptions): Promise<T>;
-    table<T = unknown>(name: string): Table<T>;
+    /** Returns a table. Its gets and scans have the layout of the application version `version`, if it is given. */
+    table<T = unknown>(name: string, { version }?: {
+        version?: number;
+    }): Table<T>;
 }

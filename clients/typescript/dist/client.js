@@ -83,8 +83,9 @@ export class Application {
         const body = payload === undefined ? {} : wire.jsonBody(payload);
         return replyOf(await this.#cluster.json({ method: "POST", path, retry: "always", ...body }), "answer");
     }
-    table(name) {
-        return new Table(this.#cluster, this.name, name);
+    /** Returns a table. Its gets and scans have the layout of the application version `version`, if it is given. */
+    table(name, { version } = {}) {
+        return new Table(this.#cluster, this.name, name, version);
     }
 }
 function replyOf(response, field) {

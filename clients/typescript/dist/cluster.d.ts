@@ -10,9 +10,9 @@ export declare class Cluster {
     constructor(addresses: string[], transport: Transport, token: () => Promise<string | undefined>, timeoutMs: number);
     deadline(): number;
     json<T>(request: Request, deadline?: number): Promise<T>;
-    get<T>(path: string): Promise<T>;
+    get<T>(path: string, headers?: Record<string, string>): Promise<T>;
     /** Yields at most `limit` items of a paged route. */
-    pages<T>(path: string, parameters: Parameters, field: string, limit?: number): AsyncGenerator<T, void>;
+    pages<T>(path: string, parameters: Parameters, field: string, limit?: number, headers?: Record<string, string>): AsyncGenerator<T, void>;
     /** Makes the next request start at another address. */
     avoid(address: string): void;
     /** Sends the request until `read` accepts a 2xx response, an error is final, or the deadline passes. */

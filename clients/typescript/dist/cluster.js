@@ -39,15 +39,15 @@ export class Cluster {
     json(request, deadline) {
         return this.call(request, (exchange) => exchange.json(), deadline);
     }
-    get(path) {
-        return this.json({ method: "GET", path, retry: "always" });
+    get(path, headers) {
+        return this.json({ method: "GET", path, retry: "always", headers });
     }
     /** Yields at most `limit` items of a paged route. */
-    async *pages(path, parameters, field, limit = Infinity) {
+    async *pages(path, parameters, field, limit = Infinity, headers) {
         let cursor;
         while (limit > 0) {
             const search = query({ ...parameters, limit: Math.min(limit, PAGE_ROWS), cursor });
-            const page = await this.get(path + search);
+            const page = await this.get(path + search, headers);
             const items = page[field].slice(0, limit);
             yield* items;
             if (!page.more)

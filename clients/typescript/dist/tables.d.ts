@@ -54,7 +54,7 @@ export interface WatchOptions {
 }
 export declare class Table<T = unknown> {
     #private;
-    constructor(cluster: Cluster, application: string, name: string);
+    constructor(cluster: Cluster, application: string, name: string, version?: number);
     /** Returns the document, or `undefined` if the row does not exist. */
     get(key: Key, options?: ReadOptions): Promise<T | undefined>;
     /** Yields rows in key order. Each page is read at its own log index. */

@@ -5,9 +5,11 @@ const ENABLE_ATTEMPTS_MAX = 3;
 export class Table {
     #cluster;
     #segments;
-    constructor(cluster, application, name) {
+    #headers;
+    constructor(cluster, application, name, version) {
         this.#cluster = cluster;
         this.#segments = ["apps", application, "tables", name];
+        this.#headers = version === undefined ? {} : { "Seachange-App-Version": `${version}` };
     }
     /** Returns the document, or `undefined` if the row does not exist. */
     async get(key, options = {}) {
@@ -16,7 +18,7 @@ export class Table {
             return first.value?.document;
         }
         const path = wire.path(...this.#segments, "rows", key) + wire.query(wire.consistency(options));
-        const row = await unless("row_not_found", this.#cluster.get(path));
+        const row = await unless("row_not_found", this.#cluster.get(path, this.#headers));
         return row && wire.content(row, "document");
     }
     /** Yields rows in key order. Each page is read at its own log index. */
@@ -68,7 +70,7 @@ export class Table {
     }
     async *#rows(route, parameters, limit) {
         const path = wire.path(...this.#segments, ...route);
-        for await (const row of this.#cluster.pages(path, parameters, "rows", limit)) {
+        for await (const row of this.#cluster.pages(path, parameters, "rows", limit, this.#headers)) {
             yield { key: wire.content(row, "key"), document: wire.content(row, "document") };
         }
     }

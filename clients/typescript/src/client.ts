@@ -119,8 +119,9 @@ export class Application {
     return replyOf(await this.#cluster.json({ method: "POST", path, retry: "always", ...body }), "answer") as T;
   }
 
-  table<T = unknown>(name: string): Table<T> {
-    return new Table(this.#cluster, this.name, name);
+  /** Returns a table. Its gets and scans have the layout of the application version `version`, if it is given. */
+  table<T = unknown>(name: string, { version }: { version?: number } = {}): Table<T> {
+    return new Table(this.#cluster, this.name, name, version);
   }
 }
 

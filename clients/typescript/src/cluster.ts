@@ -49,16 +49,22 @@ export class Cluster {
     return this.call(request, (exchange) => exchange.json() as Promise<T>, deadline);
   }
 
-  get<T>(path: string): Promise<T> {
-    return this.json({ method: "GET", path, retry: "always" });
+  get<T>(path: string, headers?: Record<string, string>): Promise<T> {
+    return this.json({ method: "GET", path, retry: "always", headers });
   }
 
   /** Yields at most `limit` items of a paged route. */
-  async *pages<T>(path: string, parameters: Parameters, field: string, limit = Infinity): AsyncGenerator<T, void> {
+  async *pages<T>(
+    path: string,
+    parameters: Parameters,
+    field: string,
+    limit = Infinity,
+    headers?: Record<string, string>,
+  ): AsyncGenerator<T, void> {
     let cursor: string | undefined;
     while (limit > 0) {
       const search = query({ ...parameters, limit: Math.min(limit, PAGE_ROWS), cursor });
-      const page = await this.get<{ more: boolean; next?: string; [field: string]: unknown }>(path + search);
+      const page = await this.get<{ more: boolean; next?: string; [field: string]: unknown }>(path + search, headers);
       const items = (page[field] as T[]).slice(0, limit);
       yield* items;
       if (!page.more) return;

@@ -64,10 +64,12 @@ interface ChangeRecord {
 export class Table<T = unknown> {
   readonly #cluster: Cluster;
   readonly #segments: string[];
+  readonly #headers: Record<string, string>;
 
-  constructor(cluster: Cluster, application: string, name: string) {
+  constructor(cluster: Cluster, application: string, name: string, version?: number) {
     this.#cluster = cluster;
     this.#segments = ["apps", application, "tables", name];
+    this.#headers = version === undefined ? {} : { "Seachange-App-Version": `${version}` };
   }
 
   /** Returns the document, or `undefined` if the row does not exist. */
@@ -77,7 +79,7 @@ export class Table<T = unknown> {
       return first.value?.document;
     }
     const path = wire.path(...this.#segments, "rows", key) + wire.query(wire.consistency(options));
-    const row = await unless("row_not_found", this.#cluster.get<object>(path));
+    const row = await unless("row_not_found", this.#cluster.get<object>(path, this.#headers));
     return row && (wire.content(row, "document") as T);
   }
 
@@ -130,7 +132,7 @@ export class Table<T = unknown> {
 
   async *#rows(route: string[], parameters: wire.Parameters, limit?: number): AsyncGenerator<Row<T>, void> {
     const path = wire.path(...this.#segments, ...route);
-    for await (const row of this.#cluster.pages<object>(path, parameters, "rows", limit)) {
+    for await (const row of this.#cluster.pages<object>(path, parameters, "rows", limit, this.#headers)) {
       yield { key: wire.content(row, "key") as Key, document: wire.content(row, "document") as T };
     }
   }

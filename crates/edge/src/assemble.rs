@@ -169,6 +169,7 @@ impl Edge {
             topics: options.topics,
             uploads: Semaphore::new(MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(BLOB_UPLOADS_MAX),
+            layout_readers: Default::default(),
             draining: server.draining.clone(),
             stopping: server.stopping.clone(),
             binary: options.binary,

@@ -133,6 +133,10 @@ impl From<ReadError> for ApiError {
                 Code::UnknownTable,
                 format!("{error}: `GET /v1/apps/{application}` lists its tables"),
             ),
+            ReadError::LayoutUnavailable { .. } => {
+                ApiError::new(Code::UnknownTable, error.to_string()).with_reason("layout_unavailable")
+            }
+            ReadError::SourceDenied { .. } => ApiError::new(Code::PermissionDenied, error.to_string()),
             ReadError::UnknownIndex { .. } => ApiError::new(Code::UnknownIndex, error.to_string()),
             ReadError::UnknownQuery { application, .. } => ApiError::new(
                 Code::UnknownQuery,

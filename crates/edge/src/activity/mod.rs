@@ -10,11 +10,11 @@ use client::wire::{Activity, ActivityCounters, MemberActivity};
 use machine::{NodeId, Status};
 use serde::Deserialize;
 
-use crate::cluster::member_query::query_member;
 use crate::cluster::status::{HealthHeaders, NO_STORE};
 use crate::http::error_sets::AnyProblems;
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::service::Api;
+use crate::service::member_query::query_member;
 
 /// The timeout for another member's counters. It allows a client to poll every second while members are down.
 const MEMBER_TIME_MAX: Duration = Duration::from_millis(700);

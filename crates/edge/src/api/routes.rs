@@ -18,8 +18,8 @@ use utoipa::OpenApi;
 use super::handler::ErasedHandler;
 use super::openapi::{self, docs, errors};
 use crate::apps::{
-    batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, step_preview,
-    transform_package, usage,
+    batch, changes, commands, dry_run, internal_commands, modules, old_readers, queries, removal, sessions,
+    step_preview, transform_package, usage,
 };
 use crate::cluster::{copies, entries, health, level, member_security, metrics, settings, snapshots, status, watch};
 use crate::documents::collections::{self, APPLICATION as DOCUMENTS};
@@ -141,6 +141,7 @@ routes! {
     Serving  Bulk     Control  POST   "/v1/changes/dry-run" => dry_run::run, To(Change);
     Metadata Operator Control  GET    "/v1/changes/{change}" => changes::show, To(See);
     Serving  Bulk     Control  POST   "/v1/changes/{change}/finalize/dry-run" => step_preview::finalize, To(Change);
+    Local    Operator Control  GET    "/v1/changes/{change}/readers" => old_readers::readers, To(Change);
     Serving  Operator Control  POST   "/v1/changes/{change}/revert/dry-run" => step_preview::revert, To(Change);
     Metadata Ordinary Stream   GET    "/v1/changes/{change}/watch" => changes::watch, To(See);
     Serving  Operator Control  POST   "/v1/changes/{change}/without" => changes::without, Audited(&Step, Operation::ProceedWithoutNodes);

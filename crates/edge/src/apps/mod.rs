@@ -8,6 +8,7 @@ pub(crate) mod dry_run;
 pub(crate) mod internal_commands;
 pub(crate) mod manifest_depth;
 pub(crate) mod modules;
+pub(crate) mod old_readers;
 pub(crate) mod programs;
 pub(crate) mod queries;
 pub(crate) mod redact;

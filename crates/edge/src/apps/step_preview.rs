@@ -104,6 +104,7 @@ pub(crate) async fn finalize(
     request: Request,
 ) -> Result<Json<FinalizePreview>, ApiError> {
     let (id, principal) = (ChangeId(id), principal_of(request.headers()));
+    let headers = request.headers().clone();
     let request = api.buffer_json(request, "a dry run").await?;
     let (_, catalog) = api.fresh_catalog().await?;
     let upgrade = switched_upgrade(&api, &catalog, id, &principal)?;
@@ -122,6 +123,11 @@ pub(crate) async fn finalize(
         .warnings
         .extend(displacement_warnings(&catalog, &upgrade.application));
     preview.warnings.extend(unreadable_warnings(&catalog, upgrade));
+    if requested.cursor.is_none() {
+        preview
+            .warnings
+            .extend(super::old_readers::warnings(&api, &catalog, (id, upgrade), &headers).await);
+    }
     let mut tables = examined_tables(&catalog, upgrade).split_off(&position.table);
     let Some((table, name)) = tables.pop_first() else {
         return Ok(Json(preview));

@@ -20,6 +20,7 @@ use crate::http::consistency;
 use crate::http::error_sets::{CALL, READ, WRITE, problems};
 use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
 use crate::service::body::BodyOptions;
+use crate::service::layouts::ClientVersion;
 use crate::service::{Api, RequestContext, idempotency_key};
 use crate::tables::{row_path, service};
 
@@ -68,7 +69,7 @@ pub(crate) async fn store(
         ("table" = String, Path, description = "The table's name.", example = "files"),
         ("key" = String, Path, description = "The row's key.", example = "db"),
         ("field" = String, Path, description = "The field's name, or a JSON pointer to it.", example = "file"),
-        ConsistencyParameter,
+        ConsistencyParameter, ClientVersion,
     ),
     responses(
         (status = 200, description = "The blob's content.", body = Vec<u8>, content_type = "application/octet-stream"),
@@ -77,12 +78,21 @@ pub(crate) async fn store(
 )]
 pub(crate) async fn read_field(
     api: Api,
+    client: ClientVersion,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Response, ApiError> {
     let (application, table, key) = row_path(&uri);
     let field = String::from_utf8_lossy(&path_bytes(&uri, 8)).into_owned();
-    let result = service::row(&api, &application, &table, key, consistency(parameters.consistency)).await?;
+    let result = service::row(
+        &api,
+        &client,
+        &application,
+        &table,
+        key,
+        consistency(parameters.consistency),
+    )
+    .await?;
     let pointer = if field.starts_with('/') {
         field.clone()
     } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::{HeaderMap, header};
+use axum::http::HeaderMap;
 use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
 use client::wire::{HealthCode, HealthReport, NodeProblem, NodeStatus};
 use environment::timeout;
@@ -15,9 +15,9 @@ use crate::apps::changes;
 use crate::codes::ApiError;
 use crate::http::error_sets::{ANY, problems};
 use crate::http::extract::{Parameters, UrlQuery};
-use crate::principal::{PRINCIPAL_HEADER, principal_of};
-use crate::routing::forward::FORWARDED_HEADER;
+use crate::principal::principal_of;
 use crate::service::Api;
+use crate::service::member_query::forwarded_credentials;
 
 problems!(Problems: ANY);
 
@@ -136,15 +136,6 @@ fn code_of(kind: ProblemKind) -> HealthCode {
         ProblemKind::HistoryConflict => HealthCode::HistoryConflict,
         ProblemKind::EvidenceMissing => HealthCode::EvidenceMissing,
     }
-}
-
-/// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
-pub(crate) fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
-    let credentials = [header::AUTHORIZATION, PRINCIPAL_HEADER].into_iter();
-    credentials
-        .filter_map(|name| Some((name.to_string(), headers.get(&name)?.to_str().ok()?.to_owned())))
-        .chain([(FORWARDED_HEADER.to_string(), "1".to_owned())])
-        .collect()
 }
 
 /// Observes this node without a request, because a node may be unable to connect to its own advertised address.

@@ -9,11 +9,11 @@ use client::wire::{RefusedList, RefusedRecord, TlsInfo};
 use futures::future::join_all;
 use serde::Serialize;
 
-use super::member_query::query_member;
 use crate::codes::ApiError;
 use crate::http::error_sets::{AnyProblems, CatalogProblems};
 use crate::security::{access, tls};
 use crate::service::Api;
+use crate::service::member_query::query_member;
 
 /// The timeout for another member's response.
 const MEMBER_TIME_MAX: Duration = Duration::from_secs(3);

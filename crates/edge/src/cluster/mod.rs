@@ -5,7 +5,6 @@ pub(crate) mod entries;
 mod expiry;
 pub(crate) mod health;
 pub(crate) mod level;
-pub(crate) mod member_query;
 pub(crate) mod member_security;
 pub(crate) mod metrics;
 mod notices;

@@ -13,7 +13,9 @@
 mod api;
 pub(crate) mod body;
 pub(crate) mod embedded;
+pub(crate) mod layouts;
 mod leader;
+pub(crate) mod member_query;
 mod rows;
 
 use std::convert::Infallible;

@@ -7,6 +7,7 @@ use machine::{Consistency, Index, Read, ReadValue};
 use super::Api;
 use crate::codes::{self, ApiError};
 use crate::http::cursor::{self, Range};
+use crate::service::layouts::ClientVersion;
 
 /// A request for at most `limit` rows of a key range.
 pub(crate) struct Scan<'a> {
@@ -76,12 +77,25 @@ impl Api {
         key: impl Into<Bytes>,
         consistency: Consistency,
     ) -> Result<(Index, Option<Bytes>), ApiError> {
+        self.get_for(&ClientVersion::default(), application, table, key.into(), consistency)
+            .await
+    }
+
+    /// Like [`Api::get`], in the layout of the client's version.
+    pub(crate) async fn get_for(
+        &self,
+        client: &ClientVersion,
+        application: &str,
+        table: &str,
+        key: Bytes,
+        consistency: Consistency,
+    ) -> Result<(Index, Option<Bytes>), ApiError> {
         let read = Read::Get {
             application: application.to_owned(),
             table: table.to_owned(),
-            key: key.into(),
+            key,
         };
-        let result = self.read(read, consistency).await?;
+        let result = client.read(self, read, consistency).await?;
         let ReadValue::Document(document) = result.value else {
             return Err(codes::wrong_value());
         };
@@ -89,6 +103,16 @@ impl Api {
     }
 
     pub(crate) async fn scan(&self, scan: Scan<'_>, consistency: Consistency) -> Result<Page, ApiError> {
+        self.scan_for(&ClientVersion::default(), scan, consistency).await
+    }
+
+    /// Like [`Api::scan`], in the layout of the client's version.
+    pub(crate) async fn scan_for(
+        &self,
+        client: &ClientVersion,
+        scan: Scan<'_>,
+        consistency: Consistency,
+    ) -> Result<Page, ApiError> {
         let read = Read::Scan {
             application: scan.application.to_owned(),
             table: scan.table.to_owned(),
@@ -97,7 +121,7 @@ impl Api {
             limit: scan.limit,
             reverse: scan.reverse,
         };
-        let result = self.read(read, consistency).await?;
+        let result = client.read(self, read, consistency).await?;
         let ReadValue::Pairs { pairs, more } = result.value else {
             return Err(codes::wrong_value());
         };

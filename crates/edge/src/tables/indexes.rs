@@ -9,6 +9,7 @@ use crate::codes::ApiError;
 use crate::http::error_sets::{READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::service::Api;
+use crate::service::layouts::ClientVersion;
 
 problems!(RowsProblems: READ, &[
     Code::UnknownTable,
@@ -38,16 +39,17 @@ impl Parameters for IndexRowsParameters {
     get, path = "/v1/apps/{app}/tables/{table}/indexes/{index}/rows", tag = "reads", operation_id = "scan_index",
     params(
         ("index" = String, Path, description = "The index's name.", example = "owner"),
-        IndexRowsParameters,
+        IndexRowsParameters, ClientVersion,
     ),
     responses((status = 200, description = "One page of rows.", body = Rows), RowsProblems),
 )]
 pub(crate) async fn rows(
     api: Api,
+    client: ClientVersion,
     UrlPath((application, table, index)): UrlPath<(String, String, String)>,
     UrlQuery(parameters): UrlQuery<IndexRowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
-    let page = service::scan_index(&api, &application, &table, &index, &parameters);
+    let page = service::scan_index(&api, &client, &application, &table, &index, &parameters);
     page.await.map(Json)
 }
 

@@ -28,6 +28,7 @@ use crate::http::cursor::{Range, after_prefix};
 use crate::http::error_sets::{ANY, READ, problems};
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
 use crate::http::{consistency, cursor};
+use crate::service::layouts::ClientVersion;
 use crate::service::{Api, Scan};
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
@@ -73,22 +74,30 @@ pub(super) async fn list(api: Api, UrlPath(application): UrlPath<String>) -> Res
 
 /// Get a row
 ///
-/// The document has the shape of the active version. Bytes of the key that are not text must be percent-encoded.
+/// The document has the layout of the requested version. Bytes of the key that are not text must be percent-encoded.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows/{key}", tag = "reads", operation_id = "get_row",
     params(
         ("key" = String, Path, description = "The key.", example = "ada"),
-        ConsistencyParameter,
+        ConsistencyParameter, ClientVersion,
     ),
     responses((status = 200, description = "The row.", body = RowAnswer), RowProblems),
 )]
 pub(super) async fn row(
     api: Api,
+    client: ClientVersion,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<RowAnswer>, ApiError> {
     let (application, table, key) = row_path(&uri);
-    let row = service::row(&api, &application, &table, key, consistency(parameters.consistency));
+    let row = service::row(
+        &api,
+        &client,
+        &application,
+        &table,
+        key,
+        consistency(parameters.consistency),
+    );
     row.await.map(Json)
 }
 
@@ -106,16 +115,17 @@ pub(crate) fn row_path(uri: &Uri) -> (String, String, Bytes) {
 /// writes.
 #[utoipa::path(
     get, path = "/v1/apps/{app}/tables/{table}/rows", tag = "reads", operation_id = "scan_rows",
-    params(RowsParameters),
+    params(RowsParameters, ClientVersion),
     responses((status = 200, description = "The page.", body = Rows), RowsProblems),
 )]
 pub(super) async fn rows(
     api: Api,
+    client: ClientVersion,
     UrlPath((application, table)): UrlPath<(String, String)>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<RowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
-    let page = service::scan(&api, &application, &table, range(&uri), &parameters);
+    let page = service::scan(&api, &client, &application, &table, range(&uri), &parameters);
     page.await.map(Json)
 }
 

@@ -10,17 +10,21 @@ use crate::codes::ApiError;
 use crate::http::consistency;
 use crate::http::cursor::{self, Range};
 use crate::limits::SCAN_ROWS_DEFAULT;
+use crate::service::layouts::ClientVersion;
 use crate::service::{Api, Page, Scan};
 
 /// Reads one row. Fails with `row_not_found` if it does not exist.
 pub(crate) async fn row(
     api: &Api,
+    client: &ClientVersion,
     application: &str,
     table: &str,
     key: Bytes,
     consistency: Consistency,
 ) -> Result<RowAnswer, ApiError> {
-    let (index, document) = api.get(application, table, key.clone(), consistency).await?;
+    let (index, document) = api
+        .get_for(client, application, table, key.clone(), consistency)
+        .await?;
     let Some(document) = document else {
         let key = String::from_utf8_lossy(&key);
         let detail = format!("table {table:?} had no row {key:?} as of index {index}");
@@ -35,17 +39,21 @@ pub(crate) async fn row(
 /// Reads one page of rows in key order. `range` replaces the bounds in `parameters`, which cannot hold arbitrary bytes.
 pub(crate) async fn scan(
     api: &Api,
+    client: &ClientVersion,
     application: &str,
     table: &str,
     range: Range,
     parameters: &RowsParameters,
 ) -> Result<Rows, ApiError> {
-    Ok(scan_keys(api, application, table, range, parameters).await?.into_rows())
+    Ok(scan_keys(api, client, application, table, range, parameters)
+        .await?
+        .into_rows())
 }
 
 /// Like [`scan`], but returns the page in its internal form.
 pub(crate) async fn scan_keys(
     api: &Api,
+    client: &ClientVersion,
     application: &str,
     table: &str,
     mut range: Range,
@@ -59,18 +67,19 @@ pub(crate) async fn scan_keys(
         return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
     }
     let scan = Scan::new(application, plain(table)?, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
-    api.scan(scan, consistency(parameters.consistency)).await
+    api.scan_for(client, scan, consistency(parameters.consistency)).await
 }
 
 /// Reads one page of rows in the order of a secondary index.
 pub(crate) async fn scan_index(
     api: &Api,
+    client: &ClientVersion,
     application: &str,
     table: &str,
     index: &str,
     parameters: &IndexRowsParameters,
 ) -> Result<Rows, ApiError> {
-    let page = scan_positions(api, application, table, index, parameters).await?;
+    let page = scan_positions(api, client, application, table, index, parameters).await?;
     let mut page = page.into_rows();
     for row in &mut page.rows {
         row.key = row.key.slice_ref(row_key(&row.key));
@@ -81,6 +90,7 @@ pub(crate) async fn scan_index(
 /// Like [`scan_index`], but the page has each row's position in the index in place of its key.
 pub(crate) async fn scan_positions(
     api: &Api,
+    client: &ClientVersion,
     application: &str,
     table: &str,
     index: &str,
@@ -93,7 +103,7 @@ pub(crate) async fn scan_positions(
     }
     let (name, range) = (name_of(table, index), Range { start, end: Some(end) });
     let scan = Scan::new(application, &name, range, limit.min(SCAN_ROWS_MAX)).reverse(parameters.reverse);
-    let page = api.scan(scan, consistency(parameters.consistency)).await;
+    let page = api.scan_for(client, scan, consistency(parameters.consistency)).await;
     page.map_err(|error| match error.0.code {
         // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {

@@ -34,6 +34,10 @@ impl Machine {
         applications: &mut dyn Applications,
         converter: &mut dyn Applications,
     ) -> (Result<ReadValue, ReadError>, bool) {
+        let (read, layout) = match read {
+            Read::InLayout { read, layout } => (&**read, Some(layout)),
+            _ => (read, None),
+        };
         if let Some(archived) = crate::apps::archive::serve_read(read, state) {
             return (archived, false);
         }
@@ -42,10 +46,22 @@ impl Machine {
         | Read::Usage { application }
         | Read::Remainders { application, .. }
         | Read::Query { application, .. }
-        | Read::QueryWithRetainedTable { application, .. }) = read;
+        | Read::QueryWithRetainedTable { application, .. }) = read
+        else {
+            return (Err(nested_layout()), false);
+        };
         let restored = self.catalog.with_retained_table(read);
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
             return (Err(self.catalog.inactive_read_error(application)), false);
+        };
+        let tables = match (layout, read) {
+            (Some(layout), Read::Get { table, .. } | Read::Scan { table, .. }) => {
+                match self.catalog.tables_in_layout(tables, table, layout, state) {
+                    Ok(tables) => tables,
+                    Err(error) => return (Err(error), false),
+                }
+            }
+            _ => tables,
         };
         if let Some(timers) = self.list_timers(read, state) {
             return (timers.map_err(|error| read_misuse(error.into())), false);
@@ -56,6 +72,7 @@ impl Machine {
             Read::Get { table, .. } if table.starts_with(EXPIRY) => TimeMs(0),
             Read::Get { .. }
             | Read::Scan { .. }
+            | Read::InLayout { .. }
             | Read::Usage { .. }
             | Read::Remainders { .. }
             | Read::Query { .. }
@@ -130,6 +147,7 @@ impl Machine {
                 let (pairs, more) = page.map_err(read_misuse)?;
                 Ok(ReadValue::Pairs { pairs, more })
             }
+            Read::InLayout { .. } => Err(nested_layout()),
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
             Read::Remainders { request, .. } => {
                 let page = crate::tables::remainders::serve(&self.catalog, state, context, request);
@@ -186,6 +204,10 @@ fn require(tables: &Tables<'_>, application: &str, name: &str) -> Result<(), Rea
             known,
         }),
     }
+}
+
+fn nested_layout() -> ReadError {
+    ReadError::Unavailable("a read names more than one layout".to_owned())
 }
 
 fn read_misuse(misuse: Misuse) -> ReadError {

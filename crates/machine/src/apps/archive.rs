@@ -56,6 +56,18 @@ impl Codec for ArchivedVersion {
 }
 
 impl ArchivedVersion {
+    pub(crate) fn load(
+        state: &dyn StateRead,
+        application: &str,
+        version: Version,
+    ) -> Result<Option<Self>, crate::StateError> {
+        let key = row_key(application, version.0.to_string().as_bytes());
+        state
+            .get(ARCHIVE_TABLE, &key)?
+            .map(|row| crate::state::system::decode(&key, &row.document))
+            .transpose()
+    }
+
     /// Returns a read request for an archived version. If the version is archived, the read returns it as an encoded
     /// document.
     #[must_use]

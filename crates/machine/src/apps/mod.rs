@@ -8,6 +8,7 @@ pub(crate) mod contract;
 pub(crate) mod conversion;
 mod force;
 pub(crate) mod gc;
+mod layouts;
 mod locate;
 pub(crate) mod model;
 mod plan;

@@ -24,7 +24,7 @@ pub use overview::{
     BackupStatus, CommandCounts, LeaderWait, LeaderWaitKind, MemberStatus, NotReady, Overview, PeerReport, Problem,
     ProblemKind, Role, Status, TimerBacklog,
 };
-pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
+pub use reads::{ClientStatePage, Consistency, ExpectedLayout, Read, ReadError, ReadResponse, ReadValue, Reads};
 pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
 pub use state::{Event, EventView, StateError, StateRead, StateTxn};

@@ -39,6 +39,8 @@ pub enum Read {
         /// Whether to scan in descending order.
         reverse: bool,
     },
+    /// A [`Read::Get`] or [`Read::Scan`] in the layout of a named version.
+    InLayout { read: Box<Read>, layout: ExpectedLayout },
     /// The counts of the commands that an application's clients have sent.
     Usage {
         /// The application's name.
@@ -70,6 +72,13 @@ pub enum Read {
         /// The shape in which the query reads the table.
         shape: crate::Shape,
     },
+}
+
+/// The version whose layout a read expects, and the principal that reads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExpectedLayout {
+    pub version: crate::Version,
+    pub caller: Option<crate::Caller>,
 }
 
 /// The consistency level of a read.
@@ -140,6 +149,20 @@ pub enum ReadError {
     /// The active version has no such table.
     #[error("application {application:?} has no table {table:?}")]
     UnknownTable { application: String, table: String },
+    /// Neither the active version nor the revert target has the expected layout.
+    #[error(
+        "the layout that {name:?} has in version {version} is not available, because version {active} is active and has another one: update the client to version {active}"
+    )]
+    LayoutUnavailable {
+        name: String,
+        version: crate::Version,
+        active: crate::Version,
+    },
+    /// The caller may not read a table that supplies the data of the expected layout.
+    #[error(
+        "the requested layout has data of table {table:?}, and requires the permission `read {application} {table}`"
+    )]
+    SourceDenied { application: String, table: String },
     /// The table has no such index.
     #[error(
         "table {table:?} has no index {index:?}: {}",

@@ -86,9 +86,10 @@ class _Connection:
             raise Refused(answer.get("answer"))
         return answer.get("answer")
 
-    def _row(self, app: str, table: str, key: str) -> Any:
+    def _row(self, app: str, table: str, key: str, version: int) -> Any:
         try:
-            row = self._ask("GET", f"/v1/apps/{app}/tables/{table}/rows/{urllib.parse.quote(key, safe='')}")
+            path = f"/v1/apps/{app}/tables/{table}/rows/{urllib.parse.quote(key, safe='')}"
+            row = self._ask("GET", path, headers={"Seachange-App-Version": str(version)})
         except Failed as error:
             if error.code == "row_not_found":
                 return None

@@ -143,12 +143,14 @@ class Connection {
     return answer.answer;
   }
 
-  protected async document(app: string, table: string, key: string): Promise<unknown> {
+  protected async document(app: string, table: string, key: string, version?: number): Promise<unknown> {
+    const headers: Record<string, string> = version === undefined ? {} : { "Seachange-App-Version": `${version}` };
+    const get = (path: string): Promise<any> => this.ask("GET", path, undefined, headers);
     const rows = `/v1/apps/${app}/tables/${encodeURIComponent(table)}/rows`;
     // A URL cannot have these keys as path segments.
-    if (/^\.{0,2}$/.test(key)) return (await this.ask("GET", `${rows}?start=${key}&end=${key}%00`)).rows[0]?.document;
+    if (/^\.{0,2}$/.test(key)) return (await get(`${rows}?start=${key}&end=${key}%00`)).rows[0]?.document;
     try {
-      return (await this.ask("GET", `${rows}/${encodeURIComponent(key)}`)).document;
+      return (await get(`${rows}/${encodeURIComponent(key)}`)).document;
     } catch (error) {
       if (error instanceof Failed && error.code === "row_not_found") return undefined;
       throw error;

@@ -14,6 +14,7 @@ use crate::documents::collections::{APPLICATION, unmatched_fields};
 use crate::documents::filter::Filter;
 use crate::http::cursor::{self, Range};
 use crate::limits::SCAN_ROWS_DEFAULT;
+use crate::service::layouts::ClientVersion;
 use crate::service::{Api, Page};
 use crate::tables;
 
@@ -132,7 +133,15 @@ impl Search {
         let (collection, parameters) = (&self.collection, &self.parameters);
         if let Some(index) = &parameters.by {
             let parameters = self.index_parameters(rows);
-            return tables::service::scan_positions(api, APPLICATION, collection, index, &parameters).await;
+            return tables::service::scan_positions(
+                api,
+                &ClientVersion::default(),
+                APPLICATION,
+                collection,
+                index,
+                &parameters,
+            )
+            .await;
         }
         if parameters.equals.is_some() {
             return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
@@ -144,7 +153,15 @@ impl Search {
             consistency: parameters.consistency,
             ..RowsParameters::default()
         };
-        tables::service::scan_keys(api, APPLICATION, collection, self.ids.clone(), &parameters).await
+        tables::service::scan_keys(
+            api,
+            &ClientVersion::default(),
+            APPLICATION,
+            collection,
+            self.ids.clone(),
+            &parameters,
+        )
+        .await
     }
 
     fn index_parameters(&self, rows: usize) -> IndexRowsParameters {

@@ -73,7 +73,12 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
 }
 
 /// Returns the moves, among those that `after` declares, that apply to an upgrade from version `from`.
-fn due<'c>(catalog: &Catalog, from: Version, after: &Manifest, declared: &'c [TableMove]) -> Vec<&'c TableMove> {
+pub(crate) fn due<'c>(
+    catalog: &Catalog,
+    from: Version,
+    after: &Manifest,
+    declared: &'c [TableMove],
+) -> Vec<&'c TableMove> {
     let application = catalog.applications.get(&after.application);
     let Some(before) = application.and_then(|it| Some(&it.versions.get(&from)?.manifest)) else {
         return Vec::new();

@@ -6,7 +6,7 @@ use crate::tables::moves;
 use crate::{Catalog, Decision, Grouping, Manifest, PlanApplication, Safeguards, TableStep, Version, refused};
 
 /// Returns the steps among `declared` that are not part of the layout of version `from`.
-pub(super) fn unapplied<'s>(
+pub(crate) fn unapplied<'s>(
     catalog: &Catalog,
     name: &str,
     from: Version,
@@ -61,6 +61,14 @@ impl Catalog {
                 .is_some()
         })
     }
+}
+
+pub(super) const MIGRATING: &str =
+    "a migration is copying the application. Upgrade in place before or after the migration";
+
+pub(super) fn is_migrating(catalog: &Catalog, name: &str) -> bool {
+    catalog.journals.get(name).is_some_and(|it| !it.readers.is_empty())
+        || catalog.migrations().any(|(.., it)| it.plan.application == name)
 }
 
 /// Validates a plan's steps. The error includes a pointer into the manifest.

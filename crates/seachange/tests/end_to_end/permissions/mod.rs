@@ -4,6 +4,7 @@ mod audit;
 mod collections;
 mod documents;
 mod health;
+mod layouts;
 mod remainders;
 mod routes;
 mod takeover;

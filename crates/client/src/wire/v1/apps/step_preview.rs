@@ -60,7 +60,7 @@ pub struct FinalizePreview {
     /// The findings of this page. Absent if the change neither reshapes nor moves a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<DroppedValues>,
-    /// Descriptions of losses that the findings cannot include. They are the same on every page.
+    /// Descriptions of losses that the findings cannot include. Only the first page lists the readers of old layouts.
     pub warnings: Vec<String>,
     /// The `cursor` for the next page, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

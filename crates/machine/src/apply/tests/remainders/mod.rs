@@ -8,6 +8,7 @@ mod discards;
 mod layouts;
 mod moved_schemas;
 mod moves;
+mod old_clients;
 mod parts;
 mod precopy;
 mod property;

@@ -37,7 +37,9 @@ impl Report {
         loop {
             request.limit = Some((rows_max - examined).min(REPORT_ROWS_MAX));
             let page = admin.preview_finalize(change, &request).await?;
-            self.warnings = page.warnings;
+            if request.cursor.is_none() {
+                self.warnings = page.warnings;
+            }
             if let Some(findings) = page.findings {
                 examined += findings.examined;
                 match self.tables.last_mut().filter(|last| last.table == findings.table) {

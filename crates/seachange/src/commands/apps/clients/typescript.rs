@@ -54,9 +54,8 @@ pub fn write(model: &Model) -> String {
     }
     out.push_str(&format!(
         "  /** Returns the document with this key, or undefined if it does not exist. */\n  row(table: string, key: string): Promise<unknown> {{\n    \
-         return this.document({}, table, key);\n  }}\n}}\n",
-        quoted(&model.application)
-    ));
+         return this.document({}, table, key, {});\n  }}\n}}\n",
+        quoted(&model.application), model.version ));
     out
 }
 

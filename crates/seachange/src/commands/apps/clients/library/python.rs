@@ -20,7 +20,10 @@ pub fn write(model: &Model) -> String {
         let (row, name) = (type_name(&table.row), quoted(&table.name));
         (
             &table.name,
-            format!("_seachange.Table[{row}] = client.app({application}).table({name})"),
+            format!(
+                "_seachange.Table[{row}] = client.app({application}).table({name}, version={})",
+                model.version
+            ),
         )
     });
     out.push_str(&namespace("_Tables", tables));

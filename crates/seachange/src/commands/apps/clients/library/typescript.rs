@@ -26,7 +26,11 @@ pub fn write(model: &Model) -> String {
     let tables = model.tables.iter().map(|table| Property {
         name: names.claim(&camel(&table.name)),
         class: format!("seachange.Table<{}>", type_name(&table.row, INTEGER)),
-        value: format!("this._app.table({})", quoted(&table.name)),
+        value: format!(
+            "this._app.table({}, {{ version: {} }})",
+            quoted(&table.name),
+            model.version
+        ),
     });
     let (tables_type, tables) = object(tables);
     let mut names = Scope::reserving(&RESERVED);

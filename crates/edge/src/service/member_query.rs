@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, header};
 use client::{Http, HttpRequest, Options};
 use machine::NodeId;
 use serde::de::DeserializeOwned;
 
-use super::health::forwarded_credentials;
+use crate::principal::PRINCIPAL_HEADER;
+use crate::routing::forward::FORWARDED_HEADER;
 use crate::routing::proxy::CLUSTER_HEADER;
 use crate::service::Api;
 
@@ -32,4 +33,13 @@ pub(crate) async fn query_member<T: DeserializeOwned>(
     // The member must describe itself, even after a cutover.
     let request = request.header(client::wire::HERE_HEADER, "1");
     http.send_once(&request).await.ok()?.json().ok()
+}
+
+/// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
+pub(crate) fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
+    let credentials = [header::AUTHORIZATION, PRINCIPAL_HEADER].into_iter();
+    credentials
+        .filter_map(|name| Some((name.to_string(), headers.get(&name)?.to_str().ok()?.to_owned())))
+        .chain([(FORWARDED_HEADER.to_string(), "1".to_owned())])
+        .collect()
 }

@@ -1,0 +1,131 @@
+//! Reads for the clients of another application version.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use machine::{Catalog, Consistency, ExpectedLayout, Read, ReadResponse, Requester, Version};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::Api;
+use crate::codes::ApiError;
+use crate::principal::principal_of;
+
+/// This is a header because released nodes reject unknown query parameters on these routes.
+const VERSION_HEADER: &str = "seachange-app-version";
+/// The number of readers that a node records for each application. The least recent one is replaced.
+const READERS_MAX: usize = 256;
+
+/// The application version that a client was built for, if it has named one.
+#[derive(Default)]
+pub(crate) struct ClientVersion(Option<(Version, Requester)>);
+
+impl<S: Send + Sync> FromRequestParts<S> for ClientVersion {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let Some(value) = parts.headers.get(VERSION_HEADER) else {
+            return Ok(ClientVersion(None));
+        };
+        let version = value.to_str().ok().and_then(|it| it.parse().ok());
+        let version =
+            version.ok_or_else(|| ApiError::malformed("the header Seachange-App-Version must be a version number"))?;
+        Ok(ClientVersion(Some((Version(version), principal_of(&parts.headers)))))
+    }
+}
+
+impl utoipa::IntoParams for ClientVersion {
+    fn into_params(
+        _: impl Fn() -> Option<utoipa::openapi::path::ParameterIn>,
+    ) -> Vec<utoipa::openapi::path::Parameter> {
+        use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
+        let description = "The application version whose layout the client expects. The default is the active version.";
+        let parameter = ParameterBuilder::new()
+            .name("Seachange-App-Version")
+            .parameter_in(ParameterIn::Header);
+        let parameter = parameter
+            .required(utoipa::openapi::Required::False)
+            .description(Some(description));
+        vec![parameter.schema(Some(<u32 as utoipa::PartialSchema>::schema())).build()]
+    }
+}
+
+impl ClientVersion {
+    /// Performs a get or a scan in the client's layout, and records the client if it is older than an open change.
+    pub async fn read(&self, api: &Api, read: Read, consistency: Consistency) -> Result<ReadResponse, ApiError> {
+        let (Some((version, principal)), Read::Get { application, table, .. } | Read::Scan { application, table, .. }) =
+            (&self.0, &read)
+        else {
+            return api.read(read, consistency).await;
+        };
+        let layout = ExpectedLayout {
+            version: *version,
+            caller: principal.caller.clone(),
+        };
+        let response = api
+            .read(
+                Read::InLayout {
+                    read: Box::new(read.clone()),
+                    layout,
+                },
+                consistency,
+            )
+            .await?;
+        let catalog = api.cluster.catalog();
+        if let Some((.., upgrade)) = catalog.running_change(application)
+            && Some(*version) <= upgrade.from
+        {
+            let host = principal
+                .from
+                .parse()
+                .map_or_else(|_| principal.from.clone(), |it: SocketAddr| it.ip().to_string());
+            let reader = LayoutReader {
+                principal: principal.name().to_owned(),
+                host,
+                version: version.0,
+                table: table.clone(),
+            };
+            api.layout_readers
+                .record(&catalog, application, reader, api.environment.clock.wall_ms());
+        }
+        Ok(response)
+    }
+}
+
+/// A client that reads the layout of an earlier version.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, utoipa::ToSchema)]
+pub(crate) struct LayoutReader {
+    /// The client's principal.
+    pub principal: String,
+    /// The client's IP address.
+    pub host: String,
+    /// The version that the client names.
+    pub version: u32,
+    /// The table, or `TABLE/INDEX`.
+    pub table: String,
+}
+
+/// The time of each reader's last read on this node.
+#[derive(Default)]
+pub(crate) struct Readers(Mutex<BTreeMap<String, BTreeMap<LayoutReader, u64>>>);
+
+impl Readers {
+    pub fn of(&self, application: &str) -> BTreeMap<LayoutReader, u64> {
+        self.0.lock().get(application).cloned().unwrap_or_default()
+    }
+
+    fn record(&self, catalog: &Catalog, application: &str, reader: LayoutReader, now_ms: u64) {
+        let mut all = self.0.lock();
+        all.retain(|name, _| catalog.applications.contains_key(name));
+        let readers = all.entry(application.to_owned()).or_default();
+        readers.insert(reader, now_ms);
+        if readers.len() > READERS_MAX
+            && let Some((oldest, _)) = readers.iter().min_by_key(|(_, time)| **time)
+        {
+            let oldest = oldest.clone();
+            readers.remove(&oldest);
+        }
+    }
+}
